@@ -142,7 +142,8 @@
 //
 // An endpoint from an export or a backup names no pod and no node. It is a request too: the surveyor pins
 // its addresses if they are free and open to its namespace, and the collector leaves these pins until a
-// pod has used the endpoint or a user has deleted it. An address that a node leases is first pinned to a
+// pod has used the endpoint, a user has deleted it, or its workload has come and gone.
+// An address that a node leases is first pinned to a
 // single pod, as for a static address. A restored pod asks for its earlier addresses as static ones.
 // A refused request is noted in its endpoint, and is never pinned ([Endpoint].Refused). A node whose own
 // interface has a requested address takes the lease over and withdraws the pin, unless the pod's node has

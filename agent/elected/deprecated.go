@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
@@ -145,9 +146,9 @@ type Collector struct {
 
 func (c *Collector) collector() *gc.Collector {
 	of := &gc.Collector{Cluster: c.Cluster, Stateless: c.Stateless}
-	of.StatefulSet = func(ctx context.Context, namespace, name string) (gc.StatefulSet, error) {
+	of.StatefulSet = func(ctx context.Context, namespace, name string) (keep.StatefulSet, error) {
 		w, err := c.StatefulSet(ctx, namespace, name)
-		return gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals(w)}, err
+		return keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals(w)}, err
 	}
 	if c.Machine != nil {
 		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.VirtualMachineStatus, error) {

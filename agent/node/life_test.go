@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -198,8 +199,8 @@ func (l *life) state(addr netip.Addr) lease.State {
 func (l *life) collector() *gc.Collector {
 	return &gc.Collector{
 		Cluster: l.Cluster,
-		StatefulSet: func(context.Context, string, string) (gc.StatefulSet, error) {
-			return gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: 1}}, nil
+		StatefulSet: func(context.Context, string, string) (keep.StatefulSet, error) {
+			return keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: 1}}, nil
 		},
 		Machine: gc.NewVirtualMachineLookup(l.Kube.REST(), true),
 	}

@@ -245,7 +245,7 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
 	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)
 	collector := l.collector()
-	collector.Interfaces = gc.NewPodInterfaceLookup(l.Kube)
+	collector.Pod = gc.NewPodLookup(l.Cluster, l.config.Identities())
 	eventually(t, func() bool {
 		done, _ := collector.RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
 		return len(done.Removed) == 1 && done.Removed[0].Addr == lost

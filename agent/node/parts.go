@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -127,7 +128,7 @@ func (a *Agent) isPinnedAddressUnneededHere(ctx context.Context, r *lease.Reques
 		return at.Node != a.node.Name || at.UID == r.Owner.PodUID, nil
 	}
 	e, err := a.Cluster.Endpoint(ctx, id.Namespace, id.Pod)
-	return err == nil && e.PodUID == at.UID && !e.Has(pin.Addr), cluster.IgnoreNotFound(err)
+	return err == nil && keep.Decide(pin, "", keep.Facts{Pod: &keep.Pod{PodAt: at}, Endpoint: &e}) == keep.Released, cluster.IgnoreNotFound(err)
 }
 
 // evictAddressesInFormerSubnets frees addresses that this node keeps for absent pods in its former subnets of

@@ -183,6 +183,9 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			if was == nil && identity.RefersToIPAMClaim(pod) {
 				clock.Wake(a.ipamClaims.wake) // The pod's ADD may have come before this event.
 			}
+			if was == nil && a.config.Identities().MayInheritAddresses(pod) && a.config.Identities().DeclinesKeptAddresses(pod) {
+				a.endpoints.Enqueue(pod.Namespace, pod.Name)
+			}
 			hadIP := was != nil && was.Status.PodIP != ""
 			if pod.Status.PodIP != "" && !hadIP {
 				a.warnIfPodInWrongNetwork(pod)

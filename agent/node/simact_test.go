@@ -41,6 +41,7 @@ func (h *sim) actions() []simAction {
 		{name: "retain", weight: 6, do: h.retain},
 		{name: "retained given up", weight: 2, do: h.giveUpRetained},
 		{name: "restore", weight: 12, do: h.restore},
+		{name: "opt out", weight: 3, do: func() { h.optOut(oneOf(h, h.sets...), h.random.Int32N(simReplicas)) }},
 		{name: "control", weight: 60, needed: true, do: h.control},
 		{name: "schedule", weight: 100, needed: true, do: h.schedule},
 		{name: "kubelet", weight: 300, needed: true, do: h.kubelet},

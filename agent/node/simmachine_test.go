@@ -163,6 +163,7 @@ func (h *sim) stopMachine(m *simMachine) {
 }
 
 func (h *sim) deleteMachine(m *simMachine) {
+	h.forgetRequests(m.name)
 	h.logf("machine %s is deleted", m.name)
 	h.stopMachine(m)
 	h.api.Remove(simMachines, simNamespace+"/"+m.name)

@@ -60,6 +60,8 @@ type simPod struct {
 	// pod, and adopted if the StatefulSet has become its owner since.
 	restored bool
 	adopted  bool
+	// optedOut is set for a pod of [sim.optOut]. It counts as restored, and is never adopted.
+	optedOut bool
 	// orphan is set while its StatefulSet is not its owner.
 	orphan bool
 	// ranWith has the addresses of its sandboxes that the kubelet has reported.

@@ -7,8 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 )
 
@@ -41,12 +41,12 @@ func (h *sim) retain() {
 }
 
 // saying is what a StatefulSet says of its pods, the zero Set if it does not exist.
-func (h *sim) saying(s *simSet) gc.StatefulSet {
+func (h *sim) saying(s *simSet) keep.StatefulSet {
 	set := memapi.Get[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name)
 	if set == nil {
-		return gc.StatefulSet{}
+		return keep.StatefulSet{}
 	}
-	return gc.StatefulSetOf(set)
+	return keep.StatefulSetOf(set)
 }
 
 // retains reports whether an identity keeps its addresses although no StatefulSet wants it. Without

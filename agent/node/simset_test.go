@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,7 +48,10 @@ func (h *sim) scale(s *simSet, start, replicas int32) {
 	if old := memapi.Get[*appsv1.StatefulSet](h.api, s.resource(), memapi.KeyOf(set)); old != nil {
 		set.UID = old.UID
 	}
+	wasWanted := maps.Clone(h.requested)
+	maps.DeleteFunc(wasWanted, func(at simPlace, _ simHome) bool { return !h.wanted(at.identity) })
 	s.exists, s.start, s.replicas = true, start, replicas
+	maps.DeleteFunc(h.requested, func(at simPlace, _ simHome) bool { return wasWanted[at].addr.IsValid() && !h.wanted(at.identity) })
 	h.apply(s.resource(), set)
 	h.forgetHomes()
 }
@@ -59,6 +63,7 @@ func (h *sim) deleteSet(s *simSet) {
 	if strings.Contains(s.retention, "whenDeleted") {
 		h.promiseRetention(s)
 	}
+	maps.DeleteFunc(h.requested, func(at simPlace, _ simHome) bool { of, _ := h.setOf(at.identity); return of == s && s.exists })
 	s.exists = false
 	h.api.Remove(s.resource(), simNamespace+"/"+s.name)
 	h.forgetHomes()
@@ -103,10 +108,10 @@ func (h *sim) control() {
 				h.adoptOrphan(p)
 				return
 			}
-		case p != nil && !p.sticky() && s.exists && !p.leaving:
+		case p != nil && !p.sticky() && s.exists && !p.leaving && !p.optedOut:
 			h.adopt(p, s)
 			return
-		case p != nil && p.sticky() && !h.wanted(name) && !p.leaving:
+		case p != nil && (p.sticky() || p.optedOut) && !h.wanted(name) && !p.leaving:
 			h.leave(p)
 			return
 		}

@@ -127,7 +127,7 @@ func TestPoolDoesNotCountTheAddressesOfNodes(t *testing.T) {
 func TestEndpointOfAnEvictedOrphanHasAnOwner(t *testing.T) {
 	s := good()
 	s.StatefulSets[0].Replicas = 1
-	s.Endpoints[1].Retained, s.Endpoints[1].OwnerKind = true, "Pod"
+	s.Endpoints[1].RetainedAfter, s.Endpoints[1].OwnerKind = "orphaned", "Pod"
 	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
@@ -136,11 +136,11 @@ func TestEndpointOfAnEvictedOrphanHasAnOwner(t *testing.T) {
 func TestRetainedAddressHasAnOwner(t *testing.T) {
 	s := good()
 	s.StatefulSets[0].Replicas = 1
-	s.Endpoints[1].Retained = true
+	s.Endpoints[1].RetainedAfter = "set"
 	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
-	s.Endpoints[1].Retained, s.Endpoints[1].Owned = false, true
+	s.Endpoints[1].RetainedAfter, s.Endpoints[1].Owned = "", true
 	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v of an operator's pod", found)
 	}

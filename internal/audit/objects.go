@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -30,6 +31,7 @@ func ConvertPod(from *corev1.Pod) (Pod, error) {
 		Node:        from.Spec.NodeName,
 		HostNetwork: from.Spec.HostNetwork,
 		Running:     from.Status.Phase == corev1.PodRunning && from.DeletionTimestamp == nil,
+		OptedOut:    from.Annotations[identity.KeepAnnotation] == "false",
 	}
 	if owner := metav1.GetControllerOf(from); owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == "apps/v1" {
 		pod.StatefulSet = owner.Name
@@ -48,7 +50,7 @@ func ConvertPod(from *corev1.Pod) (Pod, error) {
 
 // ConvertStatefulSet converts a StatefulSet for a Snapshot.
 func ConvertStatefulSet(from *appsv1.StatefulSet) StatefulSet {
-	set := StatefulSet{Namespace: from.Namespace, Name: from.Name, Replicas: 1}
+	set := StatefulSet{Namespace: from.Namespace, Name: from.Name, Replicas: 1, Retention: identity.RetentionOf(from)}
 	if from.Spec.Replicas != nil {
 		set.Replicas = int(*from.Spec.Replicas)
 	}
@@ -61,13 +63,13 @@ func ConvertStatefulSet(from *appsv1.StatefulSet) StatefulSet {
 // ConvertEndpoint converts a SpiderEndpoint for a Snapshot.
 func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	e := Endpoint{
-		Namespace: from.Namespace,
-		Name:      from.Name,
-		PodUID:    from.Status.Current.UID,
-		Node:      from.Status.Current.Node,
-		OwnerKind: from.Status.OwnerControllerType,
-		Retained:  IsRetainedAfterScaleDown(from),
-		Owned:     slices.ContainsFunc(from.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != "Pod" }),
+		Namespace:     from.Namespace,
+		Name:          from.Name,
+		PodUID:        from.Status.Current.UID,
+		Node:          from.Status.Current.Node,
+		OwnerKind:     from.Status.OwnerControllerType,
+		RetainedAfter: identity.RetainedAfter(from, from.Status.OwnerControllerType),
+		Owned:         slices.ContainsFunc(from.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != "Pod" }),
 	}
 	for _, i := range from.Status.Current.IPs {
 		for text, pool := range map[string]string{i.IPv4: i.IPv4Pool, i.IPv6: i.IPv6Pool} {
@@ -87,12 +89,6 @@ func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 		}
 	}
 	return e, nil
-}
-
-// IsRetainedAfterScaleDown reports whether a SpiderEndpoint keeps its addresses although its StatefulSet was
-// scaled down or deleted. That happens at the StatefulSet's request, or after a deletion with --cascade=orphan.
-func IsRetainedAfterScaleDown(from *v2beta1.SpiderEndpoint) bool {
-	return from.Annotations["holdfast.dev/retained-since"] != ""
 }
 
 // ConvertPool converts a SpiderIPPool for a Snapshot.

@@ -54,7 +54,7 @@ func checkEndpointsMatchPods(v *indexedSnapshot, report reportViolationFunc) {
 // addressesOutlivePod reports whether the pod's addresses pass to the pod that replaces it. That is always true
 // for a virtual machine's pod. For a StatefulSet's pod, it depends on the Helm value ipam.enableStatefulSet.
 func (v *indexedSnapshot) addressesOutlivePod(p *Pod) bool {
-	stickyStatefulSet := v.Sticky && p.StatefulSet != ""
+	stickyStatefulSet := v.Sticky && p.StatefulSet != "" && !p.OptedOut
 	return p.Machine != "" || stickyStatefulSet
 }
 
@@ -138,7 +138,7 @@ func checkStatefulSetAddressesPinned(v *indexedSnapshot, report reportViolationF
 		return
 	}
 	v.forEachRunningPod(func(p *Pod, ns *NetworkNamespace) {
-		if p.StatefulSet == "" || !v.isCurrentStatefulSetReplica(p.Namespace, p.Name) {
+		if p.StatefulSet == "" || p.OptedOut || !v.isCurrentStatefulSetReplica(p.Namespace, p.Name) {
 			return
 		}
 		for _, a := range ns.Addresses {

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -111,6 +112,8 @@ type Pod struct {
 	Addrs []netip.Addr
 	// StatefulSet is the name of the pod's controller, if that is an apps/v1 StatefulSet.
 	StatefulSet string
+	// OptedOut is set if the pod asks to keep no addresses.
+	OptedOut bool
 	// Machine is the name of the virtual machine that the pod runs, if any. The machine owns the pod's
 	// addresses.
 	Machine string
@@ -122,6 +125,7 @@ type StatefulSet struct {
 	Name      string
 	Start     int
 	Replicas  int
+	Retention identity.StatefulSetRetention
 }
 
 // Endpoint holds the audited fields of a SpiderEndpoint, the object that lists a pod's addresses.
@@ -131,8 +135,8 @@ type Endpoint struct {
 	PodUID    string
 	Node      string
 	OwnerKind string
-	// Retained is set if the addresses are kept although the pod's StatefulSet was scaled down or deleted.
-	Retained bool
+	// RetainedAfter is [lease.Endpoint].RetainedAfter.
+	RetainedAfter string
 	// Owned is set if the SpiderEndpoint has an owner reference to an object other than a pod. The addresses
 	// are kept until that object is deleted.
 	Owned bool

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -147,16 +148,18 @@ func (v *indexedSnapshot) isCurrentStatefulSetReplica(namespace, pod string) boo
 	return ok && set != nil && set.IncludesOrdinal(ordinal)
 }
 
-// addressesKeptForPodName reports whether a pod's addresses stay reserved for its name after the pod is gone.
+// addressesKeptForPodName reports whether the addresses in a pod's endpoint stay reserved for its name after the pod is gone.
 func (v *indexedSnapshot) addressesKeptForPodName(namespace, pod string) bool {
-	e := v.endpoints[namespace+"/"+pod]
-	if v.isCurrentStatefulSetReplica(namespace, pod) {
-		return true
+	pin := lease.Pin{Identity: lease.Identity{Namespace: namespace, Pod: pod}}
+	f := keep.Facts{Set: &keep.StatefulSet{}, MayBePlacing: true}
+	name, _, _ := SplitOrdinal(pod)
+	if set := v.statefulSets[namespace+"/"+name]; set != nil {
+		f.Set.Start, f.Set.Replicas, f.Set.Retention = int32(set.Start), int32(set.Replicas), set.Retention
 	}
-	if e == nil {
-		return false
+	if e := v.endpoints[namespace+"/"+pod]; e != nil {
+		f.OwnerWants, f.Endpoint = e.Owned, &lease.Endpoint{RetainedAfter: e.RetainedAfter, Addresses: []lease.EndpointAddress{{Addr: pin.Addr}}}
 	}
-	return e.Retained || e.Owned
+	return keep.Decide(pin, "", f).Lasts()
 }
 
 // SplitOrdinal splits the name of a StatefulSet's pod into the name of the StatefulSet and the

@@ -128,11 +128,16 @@ func IsMachineEndpoint(e *lease.Endpoint) bool {
 // with the [RuntimePodUID] of any other pod, so that UID identifies a pod only together with the namespace.
 func IsMirrorPod(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
 
-// MayInheritAddresses reports whether addresses may still be pinned from earlier pods of the same name or virtual
+// MayInheritAddresses reports whether addresses are likely to be pinned from earlier pods of the same name or virtual
 // machine.
 func (r AddressKeepingRules) MayInheritAddresses(pod *corev1.Pod) bool {
-	if r.IdentityOf(pod).Sticky {
-		return true
-	}
-	return r.StatefulSets && isStatefulSetPod(pod)
+	hasOptedOut := pod.Annotations[KeepAnnotation] == "false" && r.DeclinesKeptAddresses(pod)
+	return hasOptedOut || r.IdentityOf(pod).Sticky
+}
+
+// DeclinesKeptAddresses reports whether a pod's name can have kept addresses that the pod does not ask for. A pod
+// without an owner may still be adopted, and declines them only by [KeepAnnotation].
+func (r AddressKeepingRules) DeclinesKeptAddresses(pod *corev1.Pod) bool {
+	isDecided := metav1.GetControllerOf(pod) != nil || pod.Annotations[KeepAnnotation] == "false"
+	return isDecided && !hasGeneratedName(pod) && !r.IdentityOf(pod).Sticky
 }

@@ -65,6 +65,17 @@ func RetentionAnnotationsOf(endpoint metav1.Object) EndpointRetentionAnnotations
 	return EndpointRetentionAnnotations{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
 }
 
+// Patch returns the annotations for a merge patch, in which nil removes one.
+func (a EndpointRetentionAnnotations) Patch() map[string]*string {
+	patch := map[string]*string{RetainedAfterAnnotation: &a.After, RetainedSinceAnnotation: &a.Since}
+	for key, value := range patch {
+		if *value == "" {
+			patch[key] = nil
+		}
+	}
+	return patch
+}
+
 // KeepsRemovedPodAddresses reports whether a pod outside the StatefulSet's ordinals keeps its addresses.
 // after is the StatefulSet UID stored in the pod's SpiderEndpoint ([EndpointRetentionAnnotations].After).
 // That UID may belong to an earlier StatefulSet of the same name. The current StatefulSet has then never had

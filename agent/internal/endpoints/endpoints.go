@@ -231,10 +231,10 @@ func (w *Writer) writeFromJournal(ctx context.Context, namespace, name string) e
 		if err := w.checkNoPodMissingFromInformer(namespace, name); err != nil {
 			return err
 		}
-		return errors.Join(w.dropUnusedAddresses(ctx, pod), w.reconcileWithoutAssignedAddresses(ctx, namespace, name, pod))
+		return errors.Join(w.giveUpDeclinedAddresses(ctx, pod, nil), w.dropUnusedAddresses(ctx, pod), w.reconcileWithoutAssignedAddresses(ctx, namespace, name, pod))
 	}
 	if !entries[0].Sticky && w.statelessPodGetsNoEndpoint(entries) {
-		return nil
+		return w.giveUpDeclinedAddresses(ctx, pod, entries)
 	}
 	return w.createOrUpdate(ctx, pod, entries)
 }

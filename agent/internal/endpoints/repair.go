@@ -64,7 +64,7 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 	case len(entries) == 0 && ok:
 		return cluster.HasTerminalPhase(pod) && !e.Sticky
 	case len(entries) == 0:
-		return w.podHasUnrecordedAddress(pod)
+		return w.podHasUnrecordedAddress(pod) || w.mayWaitForDeclinedAddress(pod)
 	case !id.Sticky && w.statelessPodGetsNoEndpoint(entries):
 		return false
 	case !ok, w.addressesNeedLatePinning(pod, entries):

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -133,10 +134,9 @@ func (checker *pendingReleaseChecker) isAboutToReleaseAddress(ctx context.Contex
 		pod, known := fetchObjectCached[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
 		gone := pod == nil || identity.RuntimePodUID(pod) != c.PodUID || !cluster.WouldRecreateSandbox(pod)
 		ends = known && gone
-	case c.Holder.Kind == lease.HolderMachine:
-		ends = checker.isVirtualMachineDeleted(ctx, c)
-	case c.Holder.Kind == lease.HolderPodName:
-		ends = checker.isPodNamePinEnding(ctx, c)
+	case c.Holder.Kind == lease.HolderMachine, c.Holder.Kind == lease.HolderPodName:
+		facts, known := checker.foreseeFacts(ctx, c)
+		ends = known && keep.Decide(lease.Pin{Addr: c.Addr, Identity: c.Holder.Identity()}, "", facts) == keep.Released
 	default: // The holder is a node, an external host, or a kind from a later release.
 		return false
 	}
@@ -161,34 +161,52 @@ func (checker *pendingReleaseChecker) isVirtualMachineDeleted(ctx context.Contex
 	return true
 }
 
-// isPodNamePinEnding reports whether an address that is pinned to a pod name is about to be released. That
-// happens when no current or future pod of that name needs the address, and no retention policy or owner
-// keeps it.
-func (checker *pendingReleaseChecker) isPodNamePinEnding(ctx context.Context, c *holder.Evidence) bool {
+// foreseeFacts returns the facts about a pod name or virtual machine as they will be when Kubernetes has finished the
+// deletions and rollouts that are under way. known is false if an object cannot be read.
+func (checker *pendingReleaseChecker) foreseeFacts(ctx context.Context, c *holder.Evidence) (f keep.Facts, known bool) {
+	stored, known := fetchObjectCached[v2beta1.SpiderEndpoint](ctx, checker, "/apis/"+v2beta1.GroupVersion().String(), "spiderendpoints", c.Holder.Namespace, c.Holder.Name)
+	if stored != nil && stored.DeletionTimestamp == nil {
+		e := holder.NewEndpoint(stored)
+		f.Endpoint, f.Request, known = &e.Record, keep.NotedStage(e), e.Err == nil
+	}
+	f.MayBePlacing = true
+	if c.Holder.Kind == lease.HolderMachine {
+		f.OwnerWants = !checker.isVirtualMachineDeleted(ctx, c)
+		return f, known
+	}
+	f.OwnerWants = keep.HasOwner(f.Endpoint)
+	known = known && checker.foreseeSetAndPod(ctx, c, &f)
+	return f, known
+}
+
+// foreseeSetAndPod adds the StatefulSet and the pod of a name to the facts, and reports whether both could be read.
+func (checker *pendingReleaseChecker) foreseeSetAndPod(ctx context.Context, c *holder.Evidence, f *keep.Facts) (known bool) {
 	var set *appsv1.StatefulSet
 	name, ordinal, ordered := identity.SplitStatefulSetPodName(c.Holder.Name)
 	if ordered {
-		var known bool
 		if set, known = fetchObjectCached[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.Holder.Namespace, name); !known {
 			return false
 		}
+		f.Set = &keep.StatefulSet{}
 	}
-	wanted := set != nil && set.DeletionTimestamp == nil && identity.StatefulSetOrdinalsOf(set).Wants(ordinal)
-	if wanted && !changesStaticAddress(set, ordinal, c) {
-		return false
+	if set != nil && set.DeletionTimestamp == nil {
+		*f.Set = keep.StatefulSetOf(set)
+	} else if set != nil {
+		f.Set.Retention = identity.RetentionOf(set).AfterStatefulSetDeletion()
+	}
+	wanted := f.IsWanted(c.Holder.Name)
+	if isReaddressed := set != nil && changesStaticAddress(set, ordinal, c); wanted && !isReaddressed {
+		return true
 	}
 	pod, known := fetchObjectCached[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
-	if !known {
-		return false
-	}
 	runs := pod != nil && cluster.WouldRecreateSandbox(pod)
-	if wanted {
-		return !runs || replacesPodsOnUpdate(set)
+	switch {
+	case !wanted && runs && !isDeletedWithStatefulSet(pod, set):
+		f.Pod = &keep.Pod{}
+	case wanted && !runs, wanted && replacesPodsOnUpdate(set):
+		f.Endpoint, f.MayBePlacing = &lease.Endpoint{}, false // The next pod replaces the address.
 	}
-	if runs && !isDeletedWithStatefulSet(pod, set) {
-		return false
-	}
-	return !checker.isAddressKeptAfterPod(ctx, c, set)
+	return known
 }
 
 // changesStaticAddress reports whether the StatefulSet's template now requests another static address than
@@ -216,29 +234,4 @@ func isDeletedWithStatefulSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	owner := metav1.GetControllerOf(pod)
 	orphaned := set != nil && slices.Contains(set.Finalizers, metav1.FinalizerOrphanDependents)
 	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String() && !orphaned
-}
-
-// isAddressKeptAfterPod reports whether an address stays pinned after its pod is gone. Either the StatefulSet's
-// retention policy keeps the address, or the pod's SpiderEndpoint ties it to the lifetime of another object.
-// An unreadable SpiderEndpoint counts as keeping the address. set is nil if there is no StatefulSet.
-func (checker *pendingReleaseChecker) isAddressKeptAfterPod(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
-	api := "/apis/" + v2beta1.GroupVersion().String()
-	stored, known := fetchObjectCached[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Name)
-	if stored == nil || stored.DeletionTimestamp != nil {
-		return !known
-	}
-	e := holder.NewEndpoint(stored)
-	if e.Err != nil {
-		return true
-	}
-	var policy identity.StatefulSetRetention
-	if set != nil {
-		if policy = identity.RetentionOf(set); set.DeletionTimestamp != nil {
-			policy = policy.AfterStatefulSetDeletion()
-		}
-	}
-	if !e.HasAddress(c.Holder.Interface, c.Addr) {
-		return false
-	}
-	return e.Record.EndsWith != lease.Reference{} || policy.KeepsRemovedPodAddresses(e.Record.RetainedAfter)
 }

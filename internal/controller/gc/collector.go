@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -24,7 +24,7 @@ type Collector struct {
 	Cluster lease.Cluster
 	// StatefulSet returns the pod ordinals that a StatefulSet wants, and its policy for retaining addresses.
 	// The function makes a quorum read. It returns [lease.ErrNotFound] if the StatefulSet does not exist.
-	StatefulSet func(ctx context.Context, namespace, name string) (StatefulSet, error)
+	StatefulSet func(ctx context.Context, namespace, name string) (keep.StatefulSet, error)
 	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
 	// first. If Machine is nil, the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string, withPods bool) (VirtualMachineStatus, error)
@@ -34,10 +34,9 @@ type Collector struct {
 	// Owner returns the pods that the owner of a SpiderEndpoint has or will create. The function fetches the
 	// owner by a quorum read. If Owner is nil, no pod counts as dropped by its owner.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.WantedPods, error)
-	// Interfaces returns the network interfaces that a pod requests, or nil if they are unknown. The function
-	// fetches the pod by a quorum read, and checks its UID. If Interfaces is nil, every pod may request any
-	// interface.
-	Interfaces func(ctx context.Context, namespace, pod, uid string) ([]string, error)
+	// Pod returns the facts about a pod by a quorum read, or [lease.ErrNotFound]. If Pod is nil, only the facts of
+	// [lease.Cluster.PodAt] are known.
+	Pod func(ctx context.Context, namespace, name string) (*keep.Pod, error)
 	// HasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine. A nil
 	// function means that they pin none.
 	HasPins func(namespace, name string) bool
@@ -112,10 +111,10 @@ func (c *Collector) RemoveUnneededPins(ctx context.Context, name string, suspect
 
 // markPinsReleasing is the first step of removing pins. It sets Releasing on each pin whose verdict is to remove
 // it, and writes the block. It reports whether it marked any pin. If so, it replaces b with the stored block.
-func (c *Collector) markPinsReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinDecision) (bool, error) {
+func (c *Collector) markPinsReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]keep.Verdict) (bool, error) {
 	fresh := false
 	for _, p := range pins {
-		if p.Releasing || verdicts[p] != removePinNow {
+		if p.Releasing || verdicts[p] != keep.Released {
 			continue
 		}
 		if err := b.MarkReleasing(p.Addr, p.Identity); err != nil {
@@ -147,17 +146,17 @@ func pinsMarkedReleasing(b *lease.Block, pins []lease.Pin) []lease.Pin {
 // still unneeded, unmarks the other pins, and writes the block. The verdicts must come from reads made after
 // the marks were stored. The write also keeps an earlier update, whose response was lost, from taking effect
 // later.
-func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinDecision) (BlockCleanupResult, error) {
+func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]keep.Verdict) (BlockCleanupResult, error) {
 	var done BlockCleanupResult
 	changed := false
 	for _, p := range pins {
-		if verdicts[p] == removePinAfterPodEnds {
+		if verdicts[p] == keep.UntilPodEnds {
 			done.Waiting = append(done.Waiting, p)
 		}
 	}
 	for _, p := range pinsMarkedReleasing(b, pins) {
 		step := b.Unmark
-		if verdicts[p] == removePinNow {
+		if verdicts[p] == keep.Released {
 			step = b.Unpin
 			done.Removed = append(done.Removed, p)
 		}
@@ -180,27 +179,19 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 
 // decidePinRemovals decides by quorum reads whether to keep or remove each of the given pins of b. A pin is
 // kept if its pod or virtual machine cannot be looked up, because the address may be in use.
-func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]pinDecision, error) {
+func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]keep.Verdict, error) {
 	found := c.lookUpPinOwners(ctx, pins)
-	verdicts := make(map[lease.Pin]pinDecision, len(pins))
+	verdicts := make(map[lease.Pin]keep.Verdict, len(pins))
 	var errs []error
 	for _, l := range found {
 		errs = append(errs, l.err)
 	}
 	for _, p := range pins {
-		verdicts[p] = keepPin
+		verdicts[p] = keep.Wanted
 		i := slices.IndexFunc(found, func(l *pinOwnerLookup) bool { return l.pinOwner == ownerOf(p) })
 		if found[i].err == nil {
 			lessee, _ := b.LesseeOf(p.Addr)
-			verdicts[p] = decidePinRemoval(p, lessee.Name, found[i].pinOwnerStatus)
-			seenAwaiting := found[i].endpoint != nil && cluster.AwaitsFirstPod(found[i].endpoint)
-			mayBeAwaited := lessee.Name == "" || seenAwaiting
-			if verdicts[p] != keepPin && mayBeAwaited {
-				awaited, err := c.isAwaited(ctx, p)
-				if errs = append(errs, err); awaited || err != nil {
-					verdicts[p] = keepPin
-				}
-			}
+			verdicts[p] = keep.Decide(p, lessee.Name, found[i].Facts)
 		}
 	}
 	return verdicts, errors.Join(errs...)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
@@ -25,7 +26,7 @@ var (
 type history struct {
 	*leasetest.Cluster
 	t   *testing.T
-	set *gc.StatefulSet
+	set *keep.StatefulSet
 	err error
 	// on is run at the nth call of a method.
 	on   map[string]func() leasetest.Fault
@@ -36,7 +37,7 @@ type history struct {
 
 func newHistory(t *testing.T, replicas int32) *history {
 	h := &history{
-		t: t, set: &gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: replicas}, Retention: identity.StatefulSetRetention{UID: "web"}},
+		t: t, set: &keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: replicas}, Retention: identity.StatefulSetRetention{UID: "web"}},
 		on: map[string]func() leasetest.Fault{}, seen: map[string]int{},
 	}
 	h.Cluster = leasetest.NewCluster(h.fault)
@@ -60,12 +61,12 @@ func (h *history) fault(call leasetest.Call) leasetest.Fault {
 func (h *history) collector() *gc.Collector {
 	return &gc.Collector{
 		Cluster: h.Cluster,
-		StatefulSet: func(_ context.Context, namespace, name string) (gc.StatefulSet, error) {
+		StatefulSet: func(_ context.Context, namespace, name string) (keep.StatefulSet, error) {
 			switch {
 			case h.err != nil:
-				return gc.StatefulSet{}, h.err
+				return keep.StatefulSet{}, h.err
 			case h.set == nil || namespace != "default" || name != "web":
-				return gc.StatefulSet{}, lease.ErrNotFound
+				return keep.StatefulSet{}, lease.ErrNotFound
 			}
 			return *h.set, nil
 		},
@@ -178,7 +179,7 @@ func TestScaleDownCostsSevenRequestsAPodAndAFewForAll(t *testing.T) {
 	}
 	c, sets := h.collector(), 0
 	window := c.StatefulSet
-	c.StatefulSet = func(ctx context.Context, namespace, name string) (gc.StatefulSet, error) {
+	c.StatefulSet = func(ctx context.Context, namespace, name string) (keep.StatefulSet, error) {
 		sets++
 		return window(ctx, namespace, name)
 	}
@@ -546,7 +547,7 @@ func TestDeletedEndpointIsWrittenAnewWithWhatIsPinned(t *testing.T) {
 			t.Errorf("where there is one, %t: endpoints %v, want the one that names the pinned %s only", there, got, addr101)
 		}
 	}
-	*h.set = gc.StatefulSet{}
+	*h.set = keep.StatefulSet{}
 	h.collect()
 	if err := h.DeleteEndpoint(t.Context(), h.Endpoints()[0]); err != nil {
 		t.Fatal(err)

@@ -132,7 +132,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true, Kinds: identity.StablePodOwnerKinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
 	collector := &Collector{
 		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
-		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Interfaces: NewPodInterfaceLookup(c.Kube()), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
+		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Pod: NewPodLookup(c, rules), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
 	}
 
 	lookups := []struct {

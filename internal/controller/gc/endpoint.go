@@ -79,16 +79,6 @@ func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint
 	return c.createEndpointIfAbsent(ctx, deleted)
 }
 
-// isAwaited reports whether the endpoint of a pin awaits its first pod and lists the address. Such a pin stays
-// although its StatefulSet, virtual machine or other owner does not exist yet.
-func (c *Collector) isAwaited(ctx context.Context, p lease.Pin) (bool, error) {
-	e, err := c.Cluster.Endpoint(ctx, p.Identity.Namespace, p.Identity.Pod)
-	if err != nil {
-		return false, cluster.IgnoreNotFound(err)
-	}
-	return cluster.AwaitsFirstPod(&e) && e.Has(p.Addr) && p.Identity.Same(identity.OfEndpoint(&e, "")), nil
-}
-
 // createEndpointIfAbsent recreates a deleted endpoint, unless an endpoint of that name exists.
 func (c *Collector) createEndpointIfAbsent(ctx context.Context, deleted lease.Endpoint) error {
 	deleted.Version = ""
@@ -166,11 +156,14 @@ func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint
 	if identity.IsMachineEndpoint(e) {
 		return false, nil
 	}
-	at, exists, err := c.fetchPod(ctx, e.Namespace, e.Pod)
+	at, err := c.fetchPod(ctx, e.Namespace, e.Pod)
+	if at == nil {
+		return false, err
+	}
 	runsWithoutAddress := at.Started && at.UID == e.PodUID && len(e.Addresses) == 0
 	asksForNoMore := at.Started || at.Finished
 	ignoresEndpoint := asksForNoMore && at.UID != e.PodUID && len(e.Addresses) > 0
-	return exists && !runsWithoutAddress && !ignoresEndpoint, err
+	return !runsWithoutAddress && !ignoresEndpoint, nil
 }
 
 // endpointPinChecker finds out which addresses of endpoints are pinned. It caches the blocks. The caller

@@ -9,7 +9,7 @@
 //	                         StatefulSet does not retain its addresses (retention.go)
 //	reconciler.enqueueBlock  the block of the pod's pin goes into the queue (gc.go)
 //	[Collector.RemoveUnneededPins]        reads pod, StatefulSet and endpoint, marks the pin, reads
-//	                         again, removes the pin (collector.go, lookup.go, verdict.go)
+//	                         again, removes the pin (collector.go, lookup.go, [keep.Decide])
 //	[Collector.CleanUpEndpoints]     removes the address from the pod's endpoint (endpoint.go)
 //	the lessee's agent       sees the block without the pin, lets the address cool down
 //	                         and assigns it again, or yields it (package lease)
@@ -32,6 +32,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -67,6 +68,8 @@ type cleanupTask struct {
 	// recorded instead.
 	statefulSet   string
 	invalidPolicy bool
+	// request is the namespace/name of an endpoint that awaits its first pod.
+	request string
 }
 
 // reconciler watches the informer caches, and queues the objects that the [Collector] has to check.
@@ -100,7 +103,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 		Machine:     NewVirtualMachineLookup(c.Kube().REST(), owners.Machines),
 		IPAMClaims:  holder.FindByAddress,
 		Owner:       NewWantedPodsLookup(c.Kube().REST(), owners),
-		Interfaces:  NewPodInterfaceLookup(c.Kube()),
+		Pod:         NewPodLookup(c, owners),
 		HasPins:     r.hasPins,
 		Stateless:   !owners.StatefulSets,
 		Surveyed:    surveyor.FetchNeedsNoFirstSurvey,
@@ -141,6 +144,7 @@ func (r *reconciler) addEventHandlers() error {
 	err = r.StatefulSets.On(
 		func(was, is *reconcile.StatefulSet) {
 			r.enqueueRetentionPolicy(was, is)
+			r.enqueueRequestsOf(is)
 			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
 				r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, statusChangeBatchDelay)
 				return
@@ -149,6 +153,7 @@ func (r *reconciler) addEventHandlers() error {
 		},
 		func(was *reconcile.StatefulSet) {
 			r.rememberDeletedStatefulSet(was)
+			r.enqueueRequestsOf(was)
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
 		})
 	if err != nil {
@@ -158,6 +163,7 @@ func (r *reconciler) addEventHandlers() error {
 		func(_, is *holder.Endpoint) {
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, is, 0)
 			r.enqueueEndpoint(is)
+			r.enqueueRequest(is)
 			r.enqueueIfRetentionOutdated(is)
 			for _, b := range r.Blocks.By(reconcile.IndexBlocksByPod, is.Namespace+"/"+is.Name) {
 				r.enqueueIfOwnerUnwatched(b, is.Namespace+"/"+is.Name)
@@ -203,14 +209,14 @@ func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 		return
 	}
 	for _, p := range b.Block.Pins {
-		s := r.cachedPinOwnerStatus(p.Identity)
-		unwanted := p.Holder().Kind == lease.HolderPodName && !s.wanted && !s.retainsAddress(p.Addr)
+		f := r.cachedFacts(p.Identity)
+		unwanted := p.Holder().Kind == lease.HolderPodName && !f.IsWanted(p.Identity.Pod) && !keep.Decide(p, "", f).Lasts()
 		switch {
 		case !p.Holder().OutlivesPod(): // Package pins removes such a pin.
 		case p.Releasing || unwanted:
 			r.queue.AddAfter(cleanupTask{block: b.Name}, after)
 			return
-		case !s.endpointHasAddress(p.Addr):
+		case !f.Lists(p):
 			r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay)
 		}
 	}
@@ -235,23 +241,23 @@ func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 // pinMayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
 // informer caches show that the pin is still needed.
 func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
-	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || decidePinRemoval(p, "", r.cachedPinOwnerStatus(p.Identity)) != keepPin
+	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || !keep.Decide(p, "", r.cachedFacts(p.Identity)).Lasts()
 }
 
-// cachedPinOwnerStatus returns what the informer caches know about the pod name or virtual machine id. The caches
-// contain no pods. The pod counts as wanted if its ordinal is within its StatefulSet's replicas, or if its
-// SpiderEndpoint has an owner of another kind.
-func (r *reconciler) cachedPinOwnerStatus(id lease.Identity) pinOwnerStatus {
-	var s pinOwnerStatus
+// cachedFacts returns what the informer caches know about a pod name or virtual machine. They contain no pods, and
+// no owners but StatefulSets.
+func (r *reconciler) cachedFacts(id lease.Identity) (f keep.Facts) {
 	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && e.Err == nil {
-		s.endpoint = &e.Record
-		s.wanted = id.Holder().Kind == lease.HolderPodName && e.Record.EndsWith != lease.Reference{}
+		f.Endpoint = &e.Record
 	}
-	if name, ordinal, ok := identity.SplitStatefulSetPodName(id.Pod); ok && !r.collector.Stateless {
-		set := r.cachedStatefulSet(id.Namespace + "/" + name)
-		s.hasOrdinalName, s.retention, s.wanted = true, set.Retention, s.wanted || set.Wants(ordinal)
+	if id.Holder().Kind != lease.HolderPodName {
+		return f
 	}
-	return s
+	f.OwnerWants = keep.HasOwner(f.Endpoint)
+	if name, _, ok := identity.SplitStatefulSetPodName(id.Pod); ok && !r.collector.Stateless {
+		f.Set = new(r.cachedStatefulSet(id.Namespace + "/" + name))
+	}
+	return f
 }
 
 // enqueueEndpoint queues a SpiderEndpoint that outlives its pod and may need a clean-up. That is so if the
@@ -307,8 +313,8 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 	if !r.hasPins(deleted.Namespace, deleted.Name) {
 		return nil
 	}
-	id := identity.OfEndpoint(&deleted.Record, "")
-	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedPinOwnerStatus(id).wanted {
+	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
+	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
 		if stays, err := r.isPodAlive(ctx, &deleted.Record); err != nil || !stays {
 			return err
 		}
@@ -319,6 +325,9 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, err error) {
 	if i.deletedEndpoint != nil {
 		return false, r.restoreEndpoint(ctx, i.deletedEndpoint)
+	}
+	if i.request != "" {
+		return r.followRequest(ctx, i.request)
 	}
 	if i.invalidPolicy {
 		r.warnOfInvalidRetentionPolicy(i.statefulSet)

@@ -1,18 +1,13 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -34,7 +29,7 @@ func ownerOf(p lease.Pin) pinOwner {
 // holds the facts found, or an error.
 type pinOwnerLookup struct {
 	pinOwner
-	pinOwnerStatus
+	keep.Facts
 	err error
 }
 
@@ -54,42 +49,19 @@ func (c *Collector) lookUpPinOwners(ctx context.Context, pins []lease.Pin) []*pi
 		}
 	}
 	c.lookUpStatefulSets(ctx, found)
-	c.lookUpCustomOwners(ctx, found)
 	c.lookUpEndpoints(ctx, found)
-	c.lookUpRequestedInterfaces(ctx, found, pins)
+	c.lookUpCustomOwners(ctx, found)
 	return found
 }
 
-// lookUpRequestedInterfaces reads which interfaces a starting pod requests. It does so only if the pod's endpoint
-// lacks an address that is pinned for a secondary interface.
-func (c *Collector) lookUpRequestedInterfaces(ctx context.Context, lookups []*pinOwnerLookup, pins []lease.Pin) {
-	for _, l := range lookups {
-		lacks := func(p lease.Pin) bool {
-			return ownerOf(p) == l.pinOwner && p.Identity.Interface != cluster.FirstInterface && !l.endpointHasAddress(p.Addr)
-		}
-		starting := l.podUID != "" && !l.podStarted && l.wanted
-		if c.Interfaces == nil || !starting || l.endpoint == nil || l.err != nil || !slices.ContainsFunc(pins, lacks) {
-			continue
-		}
-		if l.interfaces, l.err = c.Interfaces(ctx, l.namespace, cmp.Or(l.launcherPod, l.name), l.podUID); l.err != nil {
-			l.err = fmt.Errorf("read pod %s/%s: %w", l.namespace, l.name, l.err)
-		}
-	}
-}
-
-// NewPodInterfaceLookup returns a function that fetches a pod and lists its interfaces, for
-// [Collector.Interfaces].
-func NewPodInterfaceLookup(clients *kube.Clients) func(ctx context.Context, namespace, name, uid string) ([]string, error) {
-	return func(ctx context.Context, namespace, name, uid string) ([]string, error) {
-		pod, err := clients.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-		replaced := err == nil && string(pod.UID) != uid
-		if apierrors.IsNotFound(err) || replaced {
-			return nil, nil
-		}
+// NewPodLookup returns a function for [Collector.Pod].
+func NewPodLookup(c *cluster.Client, rules identity.AddressKeepingRules) func(ctx context.Context, namespace, name string) (*keep.Pod, error) {
+	return func(ctx context.Context, namespace, name string) (*keep.Pod, error) {
+		pod, err := c.Pod(ctx, namespace, name)
 		if err != nil {
 			return nil, err
 		}
-		return holder.PodInterfaceNames(pod), nil
+		return keep.PodOf(pod, rules), nil
 	}
 }
 
@@ -99,23 +71,20 @@ func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.
 	l := &pinOwnerLookup{pinOwner: owner}
 	if owner.kind != lease.HolderPodName {
 		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != owner })
-		l.pinOwnerStatus, l.err = c.lookUpVirtualMachine(ctx, owner, ownPins)
+		l.Facts, l.err = c.lookUpVirtualMachine(ctx, owner, ownPins)
 		return l
 	}
-	var at lease.PodAt
-	at, l.podExists, l.err = c.fetchPod(ctx, owner.namespace, owner.name)
-	l.podUID, l.node, l.podStarted = at.UID, at.Node, at.Started
+	l.Pod, l.err = c.fetchPod(ctx, owner.namespace, owner.name)
 	return l
 }
 
-// lookUpStatefulSets records in each lookup whether the pod's ordinal is within the replicas of its
-// StatefulSet. It reads each StatefulSet once.
+// lookUpStatefulSets adds the StatefulSet to each lookup of a name with an ordinal. It reads each StatefulSet once.
 func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*pinOwnerLookup) {
 	type key struct{ namespace, name string }
-	sets := map[key]StatefulSet{}
+	sets := map[key]keep.StatefulSet{}
 	errs := map[key]error{}
 	for _, l := range lookups {
-		name, ordinal, ok := identity.SplitStatefulSetPodName(l.name)
+		name, _, ok := identity.SplitStatefulSetPodName(l.name)
 		if !ok || c.Stateless || l.kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
@@ -123,36 +92,32 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*pinOwnerL
 		if _, known := sets[of]; !known {
 			sets[of], errs[of] = c.StatefulSet(ctx, of.namespace, of.name)
 		}
-		l.hasOrdinalName, l.retention = true, sets[of].Retention
-		switch err := errs[of]; {
-		case err == nil:
-			l.wanted = sets[of].Wants(ordinal)
-		case !errors.Is(err, lease.ErrNotFound):
+		l.Set = new(sets[of])
+		if err := cluster.IgnoreNotFound(errs[of]); err != nil {
 			l.err = fmt.Errorf("read StatefulSet %s/%s: %w", of.namespace, of.name, err)
 		}
 	}
 }
 
-// lookUpEndpoints adds the SpiderEndpoint to each lookup whose pod or virtual machine is still wanted, unless
-// an earlier step has added it. Then it drops the unpinned addresses from these copies of the endpoints. It
-// reads each IPBlock once.
+// lookUpEndpoints adds the SpiderEndpoint to each lookup that has none yet. Where a pod is starting, it then drops the
+// unpinned addresses from that copy, because they replace no other address. It reads each IPBlock once.
 func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*pinOwnerLookup) {
 	for _, l := range lookups {
-		if !l.wanted || l.endpoint != nil || l.err != nil {
+		if l.Endpoint != nil || l.err != nil {
 			continue
 		}
 		e, err := c.Cluster.Endpoint(ctx, l.namespace, l.name)
 		switch {
 		case err == nil:
-			l.endpoint = &e
+			l.Endpoint = &e
 		case !errors.Is(err, lease.ErrNotFound):
 			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.namespace, l.name, err)
 		}
 	}
 	pinned := c.newEndpointPinChecker()
 	for _, l := range lookups {
-		if l.endpoint != nil {
-			l.endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.endpoint)
+		if l.Endpoint != nil && l.Pod != nil && !l.Pod.Started {
+			l.Endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.Endpoint)
 		}
 	}
 }
@@ -163,58 +128,68 @@ var errUnknownOwnerKind = errors.New("this controller does not know this kind of
 // lookUpVirtualMachine returns the facts about a virtual machine that decide whether its pins stay. Listing the
 // namespace's launcher pods is costly. It is done only if a pin may have to be removed, and does not record
 // all pods that got its address. While two pods run the machine, podUID is empty.
-func (c *Collector) lookUpVirtualMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (pinOwnerStatus, error) {
+func (c *Collector) lookUpVirtualMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (keep.Facts, error) {
 	if owner.kind != lease.HolderMachine || c.Machine == nil {
-		return pinOwnerStatus{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownOwnerKind)
+		return keep.Facts{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownOwnerKind)
 	}
-	if s, err := c.checkVMUsesAllPins(ctx, owner, pins); err != nil || s.wanted {
+	if s, err := c.checkVMUsesAllPins(ctx, owner, pins); err != nil || s.OwnerWants {
 		return s, err
 	}
-	s := pinOwnerStatus{bearers: map[lease.Bearer]lease.PodAt{}}
+	s := keep.Facts{Bearers: map[lease.Bearer]lease.PodAt{}}
 	for _, p := range pins {
 		for _, pod := range p.Bearers.All() {
-			at, _, err := c.fetchPod(ctx, owner.namespace, pod.Name)
+			at, err := c.fetchPod(ctx, owner.namespace, pod.Name)
 			if err != nil {
-				return pinOwnerStatus{}, err
+				return keep.Facts{}, err
 			}
-			if at.UID == pod.UID {
-				s.bearers[pod] = at
+			if at != nil && at.UID == pod.UID {
+				s.Bearers[pod] = at.PodAt
 			}
 		}
 	}
 	m, err := c.Machine(ctx, owner.namespace, owner.name, slices.ContainsFunc(pins, func(p lease.Pin) bool { return !p.Bearers.Complete() }))
-	s.podExists, s.wanted, s.podUID, s.launcherPod = len(m.Pods) > 0, m.Wanted, m.Current.UID, m.Current.Name
-	if err == nil && s.wanted && s.launcherPod != "" {
-		var at lease.PodAt
-		at, _, err = c.fetchPod(ctx, owner.namespace, s.launcherPod)
-		s.podStarted = at.UID == s.podUID && at.Started
+	if s.OwnerWants = m.Wanted; err != nil || len(m.Pods) == 0 {
+		return s, err
+	}
+	s.Pod = &keep.Pod{}
+	if m.Wanted && m.Current.Name != "" {
+		var current *keep.Pod
+		if current, err = c.fetchPod(ctx, owner.namespace, m.Current.Name); current != nil && current.UID == m.Current.UID {
+			s.Pod, current.Node = current, "" // A migration may have taken the lease to another node.
+		}
 	}
 	return s, err
 }
 
 // checkVMUsesAllPins is a cheap check for the usual case, in which all pins of a virtual machine stay.
 // That is so if the machine exists and its SpiderEndpoint lists every pinned address. The result then has
-// wanted and endpoint set. Otherwise the result is the zero value.
-func (c *Collector) checkVMUsesAllPins(ctx context.Context, owner pinOwner, pins []lease.Pin) (pinOwnerStatus, error) {
+// OwnerWants and Endpoint set. Otherwise the result is the zero value.
+func (c *Collector) checkVMUsesAllPins(ctx context.Context, owner pinOwner, pins []lease.Pin) (keep.Facts, error) {
 	m, err := c.Machine(ctx, owner.namespace, owner.name, false)
 	if err != nil || !m.Wanted {
-		return pinOwnerStatus{}, err
+		return keep.Facts{}, err
 	}
 	e, err := c.Cluster.Endpoint(ctx, owner.namespace, owner.name)
 	unlisted := func(p lease.Pin) bool { return !e.Has(p.Addr) }
 	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != owner.kind || slices.ContainsFunc(pins, unlisted) {
-		return pinOwnerStatus{}, cluster.IgnoreNotFound(err)
+		return keep.Facts{}, cluster.IgnoreNotFound(err)
 	}
-	return pinOwnerStatus{wanted: true, endpoint: &e}, nil
+	return keep.Facts{OwnerWants: true, Endpoint: &e}, nil
 }
 
-func (c *Collector) fetchPod(ctx context.Context, namespace, name string) (pod lease.PodAt, exists bool, err error) {
-	pod, err = c.Cluster.PodAt(ctx, namespace, name)
+// fetchPod returns nil if the pod does not exist.
+func (c *Collector) fetchPod(ctx context.Context, namespace, name string) (pod *keep.Pod, err error) {
+	if c.Pod != nil {
+		pod, err = c.Pod(ctx, namespace, name)
+	} else {
+		pod = &keep.Pod{}
+		pod.PodAt, err = c.Cluster.PodAt(ctx, namespace, name)
+	}
 	if errors.Is(err, lease.ErrNotFound) {
-		return lease.PodAt{}, false, nil
+		return nil, nil
 	}
 	if err != nil {
-		return lease.PodAt{}, true, fmt.Errorf("read pod %s/%s: %w", namespace, name, err)
+		return nil, fmt.Errorf("read pod %s/%s: %w", namespace, name, err)
 	}
-	return pod, true, nil
+	return pod, nil
 }

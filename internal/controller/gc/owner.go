@@ -2,7 +2,6 @@ package gc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -45,8 +45,8 @@ func NewWantedPodsLookup(client rest.Interface, rules identity.AddressKeepingRul
 	}
 }
 
-// lookUpCustomOwners handles the pods that no StatefulSet has or will create. It fetches the SpiderEndpoint
-// of each such pod, and records whether the endpoint's owner still wants the pod. It fetches each owner once.
+// lookUpCustomOwners handles the pods that no StatefulSet has or will create. It records whether
+// the owner of the SpiderEndpoint still wants the pod. It fetches each owner once.
 func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*pinOwnerLookup) {
 	type owner struct {
 		namespace string
@@ -55,31 +55,17 @@ func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*pinOwnerL
 	members := map[owner]identity.WantedPods{}
 	errs := map[owner]error{}
 	for _, l := range lookups {
-		if l.wanted || l.kind != lease.HolderPodName || l.err != nil {
+		if l.IsWanted(l.name) || l.kind != lease.HolderPodName || l.err != nil || !keep.HasOwner(l.Endpoint) {
 			continue
 		}
-		e, err := c.Cluster.Endpoint(ctx, l.namespace, l.name)
-		of := owner{l.namespace, e.EndsWith}
-		switch {
-		case errors.Is(err, lease.ErrNotFound):
-			continue
-		case err == nil && of.Reference == lease.Reference{}:
-			if l.mayRetainAddresses() {
-				l.endpoint = &e
-			}
-			continue
-		case err != nil:
-			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.namespace, l.name, err)
-			continue
-		}
+		of := owner{l.namespace, l.Endpoint.EndsWith}
 		if _, known := members[of]; !known && c.Owner != nil {
-			members[of], errs[of] = c.Owner(ctx, l.namespace, e.EndsWith)
+			members[of], errs[of] = c.Owner(ctx, l.namespace, of.Reference)
 		}
 		if errs[of] != nil {
 			l.err = fmt.Errorf("read %s %s/%s: %w", of.Kind, l.namespace, of.Name, errs[of])
-		} else if members[of].Wants(l.name) {
-			l.wanted, l.endpoint = true, &e
 		}
+		l.OwnerWants = members[of].Wants(l.name)
 	}
 }
 

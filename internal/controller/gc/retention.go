@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -34,7 +35,7 @@ type retentionAnnotationUpdate struct {
 	current, next identity.EndpointRetentionAnnotations
 }
 
-func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set StatefulSet) retentionAnnotationUpdate {
+func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set keep.StatefulSet) retentionAnnotationUpdate {
 	is := identity.RetentionAnnotationsOf(e)
 	known := is
 	known.After = e.Record.RetainedAfter // This value includes an orphaning that only the agent has recorded.
@@ -132,7 +133,7 @@ func (r *reconciler) rememberDeletedStatefulSet(was *reconcile.StatefulSet) {
 func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key string) (again bool, err error) {
 	var errs []error
 	for _, c := range r.pendingRetentionUpdates(key) {
-		errs = append(errs, r.patchRetentionAnnotations(ctx, c))
+		errs = append(errs, r.annotateEndpoint(ctx, c.endpoint, c.next.Patch()))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return false, err
@@ -146,15 +147,8 @@ func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key str
 	return false, nil
 }
 
-// patchRetentionAnnotations patches the two retention annotations of an endpoint, and nothing else.
-func (r *reconciler) patchRetentionAnnotations(ctx context.Context, c retentionAnnotationUpdate) error {
-	annotations := map[string]*string{identity.RetainedAfterAnnotation: &c.next.After, identity.RetainedSinceAnnotation: &c.next.Since}
-	for key, value := range annotations {
-		if *value == "" {
-			annotations[key] = nil
-		}
-	}
-	e := c.endpoint
+// annotateEndpoint patches annotations of an endpoint, if it is unchanged.
+func (r *reconciler) annotateEndpoint(ctx context.Context, e *holder.Endpoint, annotations map[string]*string) error {
 	_, err := kube.PatchField(ctx, r.cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", annotations)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("note on endpoint %s/%s how long its addresses are kept: %w", e.Namespace, e.Name, reconcile.WrapIfWriteConflict(err))

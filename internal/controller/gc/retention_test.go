@@ -3,8 +3,8 @@ package gc_test
 import (
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
@@ -51,7 +51,7 @@ func TestDeletedStatefulSetKeepsWhatItsEndpointsSay(t *testing.T) {
 	h.collect()
 	h.wantPinned("web-0", addr101)
 	h.wantUnpinned(addr101.Next())
-	h.set = &gc.StatefulSet{} // made again with no replicas
+	h.set = &keep.StatefulSet{} // made again with no replicas
 	h.set.Retention = identity.StatefulSetRetention{UID: "next", RetentionPolicy: identity.RetentionPolicy{WhenDeleted: true}}
 	h.collect()
 	h.wantPinned("web-0", addr101)

@@ -4,25 +4,13 @@ import (
 	"context"
 	"sync"
 
-	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
-
-// StatefulSet holds the pod ordinals that a StatefulSet wants. It also holds the policy that decides whether
-// pods with other ordinals retain their addresses.
-type StatefulSet struct {
-	identity.StatefulSetOrdinals
-	Retention identity.StatefulSetRetention
-}
-
-// StatefulSetOf returns the wanted ordinals and the retention policy of a StatefulSet.
-func StatefulSetOf(set *appsv1.StatefulSet) StatefulSet {
-	return StatefulSet{identity.StatefulSetOrdinalsOf(set), identity.RetentionOf(set)}
-}
 
 // deletedStatefulSetPolicies holds the address retention policies of recently deleted StatefulSets, by
 // namespace/name. A policy is dropped once it has been copied to the SpiderEndpoints of all the StatefulSet's
@@ -53,27 +41,27 @@ func (f *deletedStatefulSetPolicies) drop(key string) {
 
 // fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
 // StatefulSet it returns the remembered retention policy.
-func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name string) (StatefulSet, error) {
+func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name string) (keep.StatefulSet, error) {
 	set, err := r.cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
-		return StatefulSetOf(set), nil
+		return keep.StatefulSetOf(set), nil
 	}
 	if !apierrors.IsNotFound(err) {
-		return StatefulSet{}, err
+		return keep.StatefulSet{}, err
 	}
 	if was, ok := r.deletedSets.get(namespace + "/" + name); ok {
-		return StatefulSet{Retention: was}, nil
+		return keep.StatefulSet{Retention: was}, nil
 	}
-	return StatefulSet{}, lease.ErrNotFound
+	return keep.StatefulSet{}, lease.ErrNotFound
 }
 
 // cachedStatefulSet returns a StatefulSet's pod ordinals and retention policy from the informer cache. For a
 // recently deleted StatefulSet it returns the remembered policy. For an unknown StatefulSet it returns the
 // zero value.
-func (r *reconciler) cachedStatefulSet(key string) StatefulSet {
+func (r *reconciler) cachedStatefulSet(key string) keep.StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
-		return StatefulSet{set.Ordinals, set.Retention}
+		return keep.StatefulSet{StatefulSetOrdinals: set.Ordinals, Retention: set.Retention, Exists: true}
 	}
 	was, _ := r.deletedSets.get(key)
-	return StatefulSet{Retention: was}
+	return keep.StatefulSet{Retention: was}
 }

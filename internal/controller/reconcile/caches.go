@@ -69,8 +69,9 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
 		Endpoints: watch.NewDecodingInformer(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
-				IndexEndpointsByPool:     func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
-				IndexRequestingEndpoints: indexIfRequesting,
+				IndexEndpointsByPool:       func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexRequestingEndpoints:   indexIfRequesting,
+				IndexRequestsByStatefulSet: awaitedStatefulSet,
 			}}),
 		StatefulSets: watch.NewDecodingInformer(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{}, decodeStatefulSet,
 			watch.Options[*StatefulSet]{Resync: interval}),
@@ -159,4 +160,14 @@ func leasingNodeUIDs(b *ipblock.Object) ([]string, error) {
 		uids = append(uids, l.Node.UID)
 	}
 	return uids, nil
+}
+
+// IndexRequestsByStatefulSet lists the endpoints that await their first pods, by the namespace/name of their StatefulSet.
+const IndexRequestsByStatefulSet = "requests"
+
+func awaitedStatefulSet(e *holder.Endpoint) ([]string, error) {
+	if name, _, ok := identity.SplitStatefulSetPodName(e.Name); ok && cluster.AwaitsFirstPod(&e.Record) {
+		return []string{e.Namespace + "/" + name}, nil
+	}
+	return nil, nil
 }

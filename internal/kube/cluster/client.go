@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
@@ -81,13 +82,27 @@ func (c *Client) Kinds() *crds.Clients { return c.crdClients }
 // Kube returns the typed clients for the built-in Kubernetes resources.
 func (c *Client) Kube() *kube.Clients { return c.kube }
 
-// PodAt implements [lease.Cluster] by a quorum read of the pod.
-func (c *Client) PodAt(ctx context.Context, namespace, name string) (lease.PodAt, error) {
+// Pod returns a pod by a quorum read, or [lease.ErrNotFound].
+func (c *Client) Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	pod, err := c.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return lease.PodAt{}, wrapReadError(err, "pod "+namespace+"/"+name, name)
+		return nil, wrapReadError(err, "pod "+namespace+"/"+name, name)
 	}
+	return pod, nil
+}
+
+// PodAt implements [lease.Cluster] by a quorum read of the pod.
+func (c *Client) PodAt(ctx context.Context, namespace, name string) (lease.PodAt, error) {
+	pod, err := c.Pod(ctx, namespace, name)
+	if err != nil {
+		return lease.PodAt{}, err
+	}
+	return PodAtOf(pod), nil
+}
+
+// PodAtOf returns where a pod is, and whether it has started or finished.
+func PodAtOf(pod *corev1.Pod) lease.PodAt {
 	_, lost := NeedsNewSandbox(pod)
 	started := pod.Status.PodIP != "" && !lost
-	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: AllContainersFinished(pod), Started: started}, nil
+	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: AllContainersFinished(pod), Started: started}
 }

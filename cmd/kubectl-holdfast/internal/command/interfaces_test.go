@@ -20,6 +20,9 @@ func TestReleaseDoesNotDependOnTheInterfaceOfAPin(t *testing.T) {
 	c.pool("parked", v2beta1.IPPoolSpec{Subnet: "10.97.0.0/16", IPs: v2beta1.Ranges{"10.97.0.16-10.97.0.31"}})
 	c.statefulSet("web", 1)
 	c.pod("old", "parked-a", "", "parked")
+	_, err := c.kube.AppsV1().StatefulSets(c.namespace).Patch(t.Context(), "web", types.MergePatchType,
+		[]byte(`{"metadata":{"annotations":{"holdfast.dev/address-retention":"{whenScaled: Retain}"}}}`), metav1.PatchOptions{})
+	c.must(err)
 	api, err := store.New(c.config, nil)
 	c.must(err)
 	b, err := lease.NewBlock(netip.MustParsePrefix("10.97.0.16/28"))
@@ -32,9 +35,6 @@ func TestReleaseDoesNotDependOnTheInterfaceOfAPin(t *testing.T) {
 			Namespace: c.namespace, Pod: of.pod, PodUID: "gone", Node: "parked-a", Sticky: true, OwnerKind: "StatefulSet", OwnerName: "web",
 			Addresses: []lease.EndpointAddress{{Interface: of.ifname, Addr: b.Addr(i), Detail: detail}},
 		})
-		c.must(err)
-		_, err = c.kinds.Endpoints(c.namespace).Patch(t.Context(), of.pod, types.MergePatchType,
-			[]byte(`{"metadata":{"annotations":{"holdfast.dev/retained-since":"2026-01-01T00:00:00Z"}}}`), metav1.PatchOptions{})
 		c.must(err)
 	}
 	b.Hold(b.Addr(3), lease.Identity{Namespace: c.namespace, Pod: "old", Interface: "pods:several", Kind: lease.KindPod})

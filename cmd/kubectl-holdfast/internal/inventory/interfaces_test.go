@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -15,7 +15,7 @@ func pinnedTo(t *testing.T, addr netip.Addr, id lease.Identity) Records {
 	if err != nil || !b.Hold(addr, id) {
 		t.Fatalf("%s is not pinned to %s: %v", addr, id, err)
 	}
-	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.StatefulSetOrdinals{}}
+	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]keep.StatefulSet{}}
 }
 
 // The command release goes by Wanted and Retained.
@@ -24,12 +24,11 @@ func TestOwnerOfAnAddressDoesNotDependOnItsInterface(t *testing.T) {
 	for _, ifname := range []string{"net1", "net2", "was:net1"} {
 		r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "web-0", Interface: "net1"})
 		r.Endpoints = []lease.Endpoint{{Namespace: "shop", Pod: "web-0", PodUID: "u", Sticky: true, Addresses: []lease.EndpointAddress{{Interface: ifname, Addr: addr}}}}
-		r.Retained = map[string]bool{"shop/web-0": true}
+		r.Endpoints[0].RetainedAfter = "set"
 		if got := r.DescribeAddresses(addr)[0]; got.State != KeptForOwnersNextPod || got.Wanted || !got.Retained || got.Namespace != "shop" || got.Pod != "web-0" {
 			t.Errorf("%s, retained: the answer is %+v", ifname, got)
 		}
 		r.StatefulSets = nil // they could not be read
-		r.Retained = nil
 		if got := r.DescribeAddresses(addr)[0]; got.State != KeptForOwnersNextPod || !got.Wanted || got.Retained {
 			t.Errorf("%s, perhaps wanted: the answer is %+v", ifname, got)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -98,16 +98,13 @@ type Records struct {
 	// Endpoints are the SpiderEndpoints, which list the addresses of a pod or virtual machine. The slice may
 	// be incomplete.
 	Endpoints []lease.Endpoint
-	// Retained is the set of pod names, as "namespace/name", whose addresses are kept although their
-	// StatefulSet was scaled down or deleted.
-	Retained map[string]bool
 	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
 	Pods map[string]string
 	// RunningPods lists the pods that have a sandbox, with the addresses in their status.
 	RunningPods []holder.Pod
-	// StatefulSets holds the range of ordinals of each StatefulSet that may own addresses, by
+	// StatefulSets holds each StatefulSet that may own addresses, by
 	// "namespace/name". It is nil if StatefulSets could not be read.
-	StatefulSets map[string]identity.StatefulSetOrdinals
+	StatefulSets map[string]keep.StatefulSet
 }
 
 // DescribeAddresses returns how each address is used and by whom, in the order of the arguments.
@@ -274,38 +271,43 @@ func (v *indexedRecords) fillFromPod(a *AddressDescription) bool {
 // virtual machine.
 func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder) {
 	name := h.Key()
-	hasPod := a.State == AssignedToPod || a.State == AwaitingPodStart
-	if e := v.endpoints[name]; e != nil && !hasPod && cluster.AwaitsFirstPod(e) && e.Has(a.Address) {
-		a.Awaited = true
-		a.KeptBy = fmt.Sprintf("SpiderEndpoint %s from an export or a backup, for its first pod (kubectl delete se %s -n %s releases it)", name, h.Name, h.Namespace)
-		return
-	}
-	a.Wanted = h.OutlivesPod()
 	if !h.OutlivesPod() {
 		a.KeptBy = "pod " + name + ", until it ends"
 		return
 	}
-	if h.IsObject() {
-		a.KeptBy = h.ObjectKind + " " + name
-		return
+	f := v.factsAfterPod(h)
+	verdict := keep.Decide(lease.Pin{Addr: a.Address, Identity: h.Identity()}, a.Node, f)
+	if hasPod := a.State == AssignedToPod || a.State == AwaitingPodStart; hasPod && verdict == keep.Awaited {
+		verdict = keep.Wanted // The journal is newer than the endpoint.
 	}
-	if e := v.endpoints[name]; e != nil && e.EndsWith != (lease.Reference{}) {
-		a.KeptBy = fmt.Sprintf("%s %s/%s (if pod %s will not return, kubectl delete se %s -n %s releases it)",
-			e.EndsWith.Kind, h.Namespace, e.EndsWith.Name, h.Name, h.Name, h.Namespace)
-		return
-	}
-	set, ordinal, ok := identity.SplitStatefulSetPodName(h.Name)
-	wanted, exists := v.StatefulSets[h.Namespace+"/"+set]
+	a.Wanted, a.Retained, a.Awaited = verdict == keep.Wanted, verdict == keep.Retained, verdict == keep.Awaited
+	set, ordinal, _ := identity.SplitStatefulSetPodName(h.Name)
+	release := fmt.Sprintf("kubectl delete se %s -n %s releases it", h.Name, h.Namespace)
 	switch {
-	case ok && exists && wanted.Wants(ordinal):
-		a.KeptBy = fmt.Sprintf("StatefulSet %s/%s, ordinal %d", h.Namespace, set, ordinal)
-	case v.Retained[name]:
-		a.Wanted, a.Retained = false, true
-		a.KeptBy = fmt.Sprintf("the name %s, as its StatefulSet asked (kubectl delete se %s -n %s releases it)", name, h.Name, h.Namespace)
-	case !ok || v.StatefulSets == nil:
+	case a.Awaited:
+		a.KeptBy = fmt.Sprintf("SpiderEndpoint %s from an export or a backup, for its first pod (%s)", name, release)
+	case a.Retained:
+		a.KeptBy = fmt.Sprintf("the name %s, as its StatefulSet asked (%s)", name, release)
+	case !a.Wanted:
+		a.KeptBy = fmt.Sprintf("the name %s, which no StatefulSet wants any more", name)
+	case h.IsObject():
+		a.KeptBy = h.ObjectKind + " " + name
+	case keep.HasOwner(f.Endpoint):
+		a.KeptBy = fmt.Sprintf("%s %s/%s (if pod %s will not return, %s)", f.Endpoint.EndsWith.Kind, h.Namespace, f.Endpoint.EndsWith.Name, h.Name, release)
+	case f.Set == nil:
 		a.KeptBy = "the name " + name
 	default:
-		a.Wanted = false
-		a.KeptBy = fmt.Sprintf("the name %s, which no StatefulSet wants any more", name)
+		a.KeptBy = fmt.Sprintf("StatefulSet %s/%s, ordinal %d", h.Namespace, set, ordinal)
 	}
+}
+
+// factsAfterPod returns the facts that decide whether an address outlives the present pod. An owner that was not read
+// counts as wanting the pod.
+func (v *indexedRecords) factsAfterPod(h lease.Holder) keep.Facts {
+	f := keep.Facts{Endpoint: v.endpoints[h.Key()], MayBePlacing: true}
+	if set, _, ok := identity.SplitStatefulSetPodName(h.Name); ok && !h.IsObject() && v.StatefulSets != nil {
+		f.Set = new(v.StatefulSets[h.Namespace+"/"+set])
+	}
+	f.OwnerWants = f.Set == nil || keep.HasOwner(f.Endpoint)
+	return f
 }

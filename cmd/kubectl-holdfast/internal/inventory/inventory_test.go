@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -18,7 +18,7 @@ func TestAddressOfAnOperatorsPodIsWanted(t *testing.T) {
 	}
 	b.Hold(addr, lease.Identity{Namespace: "shop", Pod: "pg-2", Interface: "eth0"})
 	r := Records{
-		Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.StatefulSetOrdinals{},
+		Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]keep.StatefulSet{},
 		Endpoints: []lease.Endpoint{{
 			Namespace: "shop", Pod: "pg-2", Sticky: true, EndsWith: lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"},
 			Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}},

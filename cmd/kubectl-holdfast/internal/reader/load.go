@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
@@ -58,7 +59,7 @@ type addressRecordsLoader struct {
 }
 
 func newAddressRecordsLoader(r *Reader, addrs ...netip.Addr) *addressRecordsLoader {
-	found := AddressRecords{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}
+	found := AddressRecords{Addresses: addrs}
 	return &addressRecordsLoader{Reader: r, found: found, askedNodes: map[string]bool{}}
 }
 
@@ -262,9 +263,6 @@ func (l *addressRecordsLoader) storeEndpoints(list *v2beta1.SpiderEndpointList, 
 			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
 			if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
 				f.Endpoints = append(f.Endpoints, e)
-				if identity.RetentionAnnotationsOf(&list.Items[i]).Since != "" {
-					f.Retained[e.Namespace+"/"+e.Pod] = true
-				}
 			}
 		}
 	})
@@ -317,10 +315,10 @@ func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace s
 	}
 	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		if f.StatefulSets == nil {
-			f.StatefulSets = map[string]identity.StatefulSetOrdinals{}
+			f.StatefulSets = map[string]keep.StatefulSet{}
 		}
 		for i := range list.Items {
-			f.StatefulSets[list.Items[i].Namespace+"/"+list.Items[i].Name] = identity.StatefulSetOrdinalsOf(&list.Items[i])
+			f.StatefulSets[list.Items[i].Namespace+"/"+list.Items[i].Name] = keep.StatefulSetOf(&list.Items[i])
 		}
 	})
 	return nil

@@ -1,0 +1,78 @@
+package node
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+)
+
+// optOut creates the next pod of a StatefulSet with holdfast.dev/keep-address: "false".
+func (h *sim) optOut(s *simSet, ordinal int32) *simPod {
+	p := h.member(s, ordinal)
+	if h.pods[p.name] != nil || !h.wanted(p.name) {
+		return nil
+	}
+	h.count("pod keeps no addresses")
+	p.restored, p.optedOut = true, true
+	h.forgetHome(p.name)
+	h.forgetRequests(p.name)
+	h.create(p)
+	h.update(p, func(pod *corev1.Pod) {
+		pod.OwnerReferences, pod.Annotations[identity.KeepAnnotation] = (&simPod{set: s}).owners(), "false"
+	})
+	return p
+}
+
+// removePod ends a pod, and creates no successor.
+func (h *sim) removePod(p *simPod) {
+	h.leave(p)
+	h.kill(p)
+	h.sendDels()
+	h.gone(p)
+}
+
+func TestKeeping(t *testing.T) {
+	addr, inStorage := netip.MustParseAddr("10.1.0.1"), simTemplate{simFirst: simStorage()}
+	request := func(retention string, replicas int32, then func(*sim, *simSet), stays bool) simScenario {
+		return simScenario{plays: simFeatures{exports: true}, script: func(h *sim) {
+			web := h.sets[0]
+			h.deleteSet(web)
+			h.export(simNamespace, "web-0", "StatefulSet", simFirst, simStorage(), addr)
+			h.round()
+			web.retention = retention
+			h.scale(web, 0, replicas)
+			h.round()
+			h.expect(h.pinAt(addr).Identity.Pod == "web-0", "the address is awaited")
+			h.stopController(h.controllers[0])
+			h.pause(simControllerDelay)
+			then(h, web)
+			h.startController(h.controllers[0])
+			h.finishCoolDowns()
+			_, exists := h.storedEndpoint(simNamespace, "web-0")
+			h.expect(exists == stays && (h.pinAt(addr).Identity.Pod == "web-0") == stays, "endpoint and pin stay: %t", stays)
+			told := slices.ContainsFunc(memapi.All[*corev1.Event](h.api, "events"), func(e *corev1.Event) bool { return e.Reason == "AddressNotRestored" })
+			h.expect(told != stays, "only the end of the request has an event")
+			h.giveUpAwaited()
+		}}
+	}
+	scaleDown := func(h *sim, s *simSet) { h.scale(s, 0, 0) }
+	playScenarios(t, map[string]simScenario{
+		"RequestEndsWithItsStatefulSet":            request("", 0, (*sim).deleteSet, false),
+		"RequestEndsWithAScaleDown":                request("", 1, scaleDown, false),
+		"RequestWaitsForAScaleUp":                  request("", 0, scaleDown, true),
+		"RequestOutlivesAStatefulSetThatRetainsIt": request("{whenDeleted: Retain}", 1, (*sim).deleteSet, true),
+		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
+			h.putPool("storage", simStorage().subnet, addr.String())
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			h.removePod(p)
+			h.runOn("b", h.optOut(p.set, 0))
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "nothing is kept for the name")
+		}},
+	})
+}
