@@ -23,12 +23,31 @@ type ClusterObjects struct {
 	EndpointOf func(lease.Holder) *Endpoint
 }
 
+// WithBlocks returns endpoints together with the blocks of the addresses that they record or request. block looks one up by name.
+func WithBlocks(block func(name string) (*ipblock.Object, bool), endpoints ...*Endpoint) ClusterObjects {
+	r, seen := ClusterObjects{Endpoints: endpoints}, map[netip.Prefix]bool{}
+	for _, e := range endpoints {
+		for _, a := range e.Record.Addresses {
+			if prefix := lease.BlockOf(a.Addr); !seen[prefix] {
+				if b, ok := block(lease.Name(prefix)); ok {
+					r.Blocks = append(r.Blocks, b)
+				}
+				seen[prefix] = true
+			}
+		}
+	}
+	return r
+}
+
 // Find returns who has each address, according to the blocks, endpoints and pods in r. The policy selects
 // which of these objects are believed.
 func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
 	var t EvidenceByAddress
+	blocks := map[netip.Prefix]*lease.Block{}
 	for _, b := range r.Blocks {
-		p.addBlock(&t, b, r.EndpointOf)
+		if p.addBlock(&t, b, r.EndpointOf); p.confirmedOnly {
+			blocks[b.Block.Prefix()] = &b.Block
+		}
 	}
 	live := make(map[string]bool, len(r.Pods))
 	for i := range r.Pods {
@@ -38,7 +57,7 @@ func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
 		}
 	}
 	for _, e := range r.Endpoints {
-		p.addEndpoint(&t, e, r.PodsListed && !live[e.Record.PodUID])
+		p.addEndpoint(&t, e, blocks, r.PodsListed && !live[e.Record.PodUID])
 	}
 	return &t
 }
@@ -89,7 +108,7 @@ func (p *EvidencePolicy) acceptsPin(pin *Evidence, endpoint *Endpoint) bool {
 	return !p.scope.inOtherPool(pin.Addr) || !slices.ContainsFunc(endpoint.Evidence, fromOtherPool)
 }
 
-func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, podEnded bool) {
+func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, blocks map[netip.Prefix]*lease.Block, podEnded bool) {
 	keeps := endpoint.Record.Sticky
 	if p.identities != nil {
 		keeps = addressesOutlivePod(&endpoint.Record, *p.identities)
@@ -98,6 +117,11 @@ func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, p
 		return
 	}
 	for _, e := range endpoint.Evidence {
+		if p.confirmedOnly {
+			if b := blocks[lease.BlockOf(e.Addr)]; b == nil || !e.IsConfirmedBy(b) {
+				continue
+			}
+		}
 		e.PodEnded = podEnded
 		if !keeps {
 			e.Holder.Kind, e.Holder.ObjectKind = lease.HolderPod, ""

@@ -31,6 +31,8 @@ type EvidencePolicy struct {
 	// endedPods accepts the SpiderEndpoint of a pod that has ended, even if its addresses do not outlive the
 	// pod.
 	endedPods bool
+	// confirmedOnly ignores an address in a SpiderEndpoint unless its block agrees ([Evidence.IsConfirmedBy]).
+	confirmedOnly bool
 	// identities, if set, decides whether the addresses in a SpiderEndpoint outlive their pod. Otherwise the
 	// endpoint's own Sticky flag decides.
 	identities *identity.AddressKeepingRules
@@ -107,8 +109,7 @@ func PolicyForFirstPoolUse(rules identity.AddressKeepingRules) EvidencePolicy {
 func PolicyForSpiderpoolHandover() EvidencePolicy { return EvidencePolicy{endedPods: true} }
 
 // PolicyForPodAddressesInUse returns the policy that finds the addresses which given pods may still use. It
-// ignores pins. Packages fence and pins use it. kubectl holdfast uses it for an address with neither a
-// journal nor a pin.
+// ignores pins. Packages fence and pins use it.
 func PolicyForPodAddressesInUse() EvidencePolicy { return EvidencePolicy{} }
 
 // PolicyForSubnetPlan returns the policy that finds who has the leased and pinned addresses of a subnet. It accepts
@@ -116,4 +117,15 @@ func PolicyForPodAddressesInUse() EvidencePolicy { return EvidencePolicy{} }
 func PolicyForSubnetPlan() EvidencePolicy {
 	pins := append(kindsThatOutlivePods(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim, lease.HolderExternalHost, lease.HolderNode)
 	return EvidencePolicy{pins: pins}
+}
+
+// PolicyForConfirmedHolders returns the policy for callers that must not take a request or an outdated SpiderEndpoint for
+// an address: those that send traffic to it, or conclude that a pod needs no other.
+func PolicyForConfirmedHolders() EvidencePolicy {
+	return EvidencePolicy{pins: kindsThatOutlivePods(), confirmedOnly: true}
+}
+
+// PolicyForInventory returns the policy with which kubectl holdfast describes an address that no journal has.
+func PolicyForInventory() EvidencePolicy {
+	return EvidencePolicy{pins: append(PolicyForPoolStatus(PoolScope{}).pins, lease.HolderExternalHost, lease.HolderNode)}
 }

@@ -85,3 +85,9 @@ func (t *EvidenceByAddress) Holders() iter.Seq2[netip.Addr, Evidence] {
 		}
 	}
 }
+
+// IsHeldBy reports whether the most credible holder of an address is the pod or virtual machine that h names.
+func (t *EvidenceByAddress) IsHeldBy(addr netip.Addr, h lease.Holder) bool {
+	best, ok := t.Holder(addr)
+	return ok && best.HolderName() == h.Key() && best.Holder.ObjectKind == h.ObjectKind
+}

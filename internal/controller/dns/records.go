@@ -47,12 +47,14 @@ func (r *reconciler) attachRecords(ctx context.Context, s *source, members []mem
 	return nil
 }
 
-// attachAddresses gives each member those addresses of its SpiderEndpoint that their blocks confirm.
+// attachAddresses gives each member those addresses of its SpiderEndpoint that it still holds.
 func (r *reconciler) attachAddresses(s *source, members []member) {
 	// The names are stored before the cache is read, so that any later change queues the source's users.
 	names := map[string]bool{}
+	var records []*holder.Endpoint
 	for _, m := range members {
 		if m.record != nil {
+			records = append(records, m.record)
 			for _, e := range m.record.Evidence {
 				names[lease.Name(lease.BlockOf(e.Addr))] = true
 			}
@@ -61,16 +63,12 @@ func (r *reconciler) attachAddresses(s *source, members []member) {
 	r.mu.Lock()
 	s.blockNames = names
 	r.mu.Unlock()
+	holders := holder.Find(holder.WithBlocks(r.Caches.Blocks.Get, records...), holder.PolicyForConfirmedHolders())
 	for i, m := range members {
 		if m.record != nil {
-			members[i].addresses = listAddresses(m.record, r.isConfirmed)
+			members[i].addresses = listAddresses(m.record, func(e *holder.Evidence) bool { return holders.IsHeldBy(e.Addr, e.Holder) })
 		}
 	}
-}
-
-func (r *reconciler) isConfirmed(e *holder.Evidence) bool {
-	b, ok := r.Caches.Blocks.Get(lease.Name(lease.BlockOf(e.Addr)))
-	return ok && e.IsConfirmedBy(&b.Block)
 }
 
 // identifyMachines updates s.machines. It reads each pod without a SpiderEndpoint of its own, once in the pod's life.

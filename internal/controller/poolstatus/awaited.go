@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -30,6 +31,8 @@ type waitingPodCounter struct {
 	exhausted map[string]bool
 	// endpoint returns the SpiderEndpoint that records the addresses of the named pod.
 	endpoint func(namespace, name string) (*holder.Endpoint, bool)
+	// block returns a cached IPBlock.
+	block func(name string) (*ipblock.Object, bool)
 	// network fetches a network by namespace/name.
 	network func(name string) why.NetworkIPAMSettings
 
@@ -112,9 +115,14 @@ func (c *waitingPodCounter) awaitedPools(pod *selection.Pod, deadline time.Time)
 	return pools
 }
 
-// hasAddress reports whether the pod's SpiderEndpoint records an address with this IP version for the
-// interface.
+// hasAddress reports whether the pod holds an address with this IP version for the interface.
 func (c *waitingPodCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
 	e, ok := c.endpoint(pod.Namespace, pod.Name)
-	return ok && slices.ContainsFunc(e.Record.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr.Is4() == (version == 4) })
+	if !ok {
+		return false
+	}
+	return slices.ContainsFunc(e.Record.Of(ifname), func(a lease.EndpointAddress) bool {
+		holders := holder.Find(holder.WithBlocks(c.block, e), holder.PolicyForConfirmedHolders())
+		return a.Addr.Is4() == (version == 4) && holders.IsHeldBy(a.Addr, lease.Holder{Namespace: pod.Namespace, Name: pod.Name})
+	})
 }

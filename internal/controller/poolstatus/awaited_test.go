@@ -14,7 +14,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const annotationPool, annotationNetworks = "ipam.spidernet.io/ippool", "k8s.v1.cni.cncf.io/networks"
@@ -91,6 +93,13 @@ func TestPodThatKeepsAnAddressWaitsForNoOther(t *testing.T) {
 		return kept, namespace+"/"+name == "shop/web-0"
 	}
 	pod := podWith(map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`})
+	addr := kept.Record.Addresses[0].Addr
+	b, _ := lease.NewBlock(lease.BlockOf(addr))
+	c.block = func(string) (*ipblock.Object, bool) { return &ipblock.Object{Block: b}, true }
+	if c.hasAddress(&pod, "eth0", 4) {
+		t.Error("an address without a pin counts")
+	}
+	b.Hold(addr, lease.Identity{Namespace: "shop", Pod: "web-0", Interface: "eth0"})
 	if diff := cmp.Diff(map[string]int64{"six": 1}, c.countWaitingPodsByPool([]corev1.Pod{pod})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

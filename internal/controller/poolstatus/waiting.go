@@ -33,7 +33,7 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 			Settings: r.settings.Selection, Pools: pools,
 			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{"": r.guessDefaultNetwork()},
 		},
-		node: r.Nodes.Get, exhausted: exhausted, waiting: map[string]int64{}, shares: map[string]namespaceShare{},
+		node: r.Nodes.Get, block: r.Blocks.Get, exhausted: exhausted, waiting: map[string]int64{}, shares: map[string]namespaceShare{},
 		network: func(name string) why.NetworkIPAMSettings { return r.fetchNetwork(ctx, name) },
 		endpoint: func(namespace, name string) (*holder.Endpoint, bool) {
 			return r.Endpoints.Get(namespace + "/" + name)

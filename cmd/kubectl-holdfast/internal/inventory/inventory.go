@@ -7,6 +7,7 @@ package inventory
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -129,13 +130,14 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	lessee, _ := block.LesseeOf(addr)
 	a.Node = lessee.Name
 	entry, assigned := v.entries[nodeAndAddress{a.Node, addr}]
-	pin, pinned := block.PinAt(addr)
+	holders := v.evidence.RankedHolders(addr)
+	pin := slices.IndexFunc(holders, isPin)
 	_, hasJournal := v.Journals[a.Node]
 	switch {
 	case assigned:
 		v.fillFromJournal(&a, entry)
-	case pinned:
-		v.fillFromPin(&a, pin.Holder())
+	case pin >= 0:
+		v.fillFromPin(&a, holders[pin].Holder)
 	case !hasJournal && v.fillFromPod(&a):
 	case v.Blocks == nil:
 	case a.Node != "":
@@ -156,6 +158,8 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	}
 	return a
 }
+
+func isPin(e holder.Evidence) bool { return e.Pinned || e.Holder.Kind == lease.HolderIPAMClaim }
 
 func namesOfPoolsOffering(pools []Pool, addr netip.Addr) (names []string) {
 	for _, p := range pools {
@@ -253,10 +257,11 @@ func (v *indexedRecords) findPodUsingPin(h lease.Holder) (pod string, exists boo
 // fillFromPod fills in the address's description from a pod's SpiderEndpoint or status. It returns false if
 // no SpiderEndpoint and no pod status lists the address.
 func (v *indexedRecords) fillFromPod(a *AddressDescription) bool {
-	evidence, ok := v.evidence.Holder(a.Address)
-	if !ok {
+	pods := slices.DeleteFunc(v.evidence.RankedHolders(a.Address), isPin)
+	if len(pods) == 0 {
 		return false
 	}
+	evidence := pods[0]
 	a.State = AssignedToPod
 	if evidence.PodEnded {
 		a.State = KeptForOwnersNextPod

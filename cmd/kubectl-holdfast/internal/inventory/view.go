@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -18,7 +19,7 @@ type indexedRecords struct {
 	endpoints map[string]*lease.Endpoint
 	// origins holds the subnet and application of each pool, by the pool's name.
 	origins map[string]Origin
-	// evidence maps each address to the pod that has it, according to SpiderEndpoints and pod statuses.
+	// evidence maps each address to its holders, according to pins, SpiderEndpoints and pod statuses.
 	evidence *holder.EvidenceByAddress
 }
 
@@ -49,6 +50,9 @@ func newIndexedRecords(r *Records) *indexedRecords {
 		v.endpoints[e.Namespace+"/"+e.Pod] = e
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
 	}
-	v.evidence = holder.Find(records, holder.PolicyForPodAddressesInUse())
+	for _, b := range r.Blocks {
+		records.Blocks = append(records.Blocks, &ipblock.Object{Block: b})
+	}
+	v.evidence = holder.Find(records, holder.PolicyForInventory())
 	return v
 }
