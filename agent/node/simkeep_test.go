@@ -66,6 +66,29 @@ func TestKeeping(t *testing.T) {
 		"RequestEndsWithAScaleDown":                request("", 1, scaleDown, false),
 		"RequestWaitsForAScaleUp":                  request("", 0, scaleDown, true),
 		"RequestOutlivesAStatefulSetThatRetainsIt": request("{whenDeleted: Retain}", 1, (*sim).deleteSet, true),
+		"OrphanKeepsAnAddressThatWasRetainedBeforeAnUnseenScaleUp": {script: func(h *sim) {
+			web := h.sets[0]
+			web.retention = "{whenScaled: Retain}"
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			h.scale(web, 0, 0)
+			h.removePod(p)
+			h.round()
+			h.stopController(h.controllers[0])
+			h.pause(simControllerDelay)
+			h.pause(2 * identity.OrphanRetentionPeriod)
+			p = h.createWeb(inStorage)
+			h.runOn("a", p)
+			h.orphanPods(web)
+			h.round()
+			h.removePod(p)
+			h.startController(h.controllers[0])
+			h.finishCoolDowns()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the address is kept")
+			h.expireOrphans()
+			h.finishCoolDowns()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released after a week")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)

@@ -58,7 +58,7 @@ func (h *sim) retains(pod string) bool {
 		return false
 	}
 	if e := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
-		h.noted[pod] = identity.RetainedAfter(e, e.Status.OwnerControllerType)
+		h.noted[pod] = identity.RetainedAfter(e, e.Status.OwnerControllerType, e.Status.Current.UID)
 	}
 	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod])
 }

@@ -68,7 +68,7 @@ func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 		PodUID:        from.Status.Current.UID,
 		Node:          from.Status.Current.Node,
 		OwnerKind:     from.Status.OwnerControllerType,
-		RetainedAfter: identity.RetainedAfter(from, from.Status.OwnerControllerType),
+		RetainedAfter: identity.RetainedAfter(from, from.Status.OwnerControllerType, from.Status.Current.UID),
 		Owned:         slices.ContainsFunc(from.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != "Pod" }),
 	}
 	for _, i := range from.Status.Current.IPs {

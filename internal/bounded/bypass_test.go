@@ -153,7 +153,7 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 func TestSlimPodHasEachKeyThatTheCodeOfPodsNames(t *testing.T) {
 	ofOtherKinds := []string{
 		identity.RetentionAnnotation, identity.RetainedAfterAnnotation, identity.RetainedSinceAnnotation, affinity.AddedAnnotation,
-		selection.NamespaceIPv4Annotation, selection.NamespaceIPv6Annotation,
+		selection.NamespaceIPv4Annotation, selection.NamespaceIPv6Annotation, "holdfast.dev/retained-orphan",
 	}
 	readsPods := regexp.MustCompile(`^(agent/node|agent/internal/endpoints|internal/(identity|selection|holder|affinity|controller/fence))/`)
 	isKey, keys := regexp.MustCompile(`^"[a-z0-9.-]+\.(io|dev)/[\w.-]+"$`), map[string]string{}

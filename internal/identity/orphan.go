@@ -22,15 +22,21 @@ const (
 )
 
 // RetainedAfter returns [EndpointRetentionAnnotations].After of a SpiderEndpoint. It returns [AfterOrphaning] if
-// only the agent has recorded so far that the pod was orphaned. ownerKind is the kind of the pod's owner
-// according to the endpoint.
-func RetainedAfter(endpoint metav1.Object, ownerKind string) string {
-	noted := RetentionAnnotationsOf(endpoint)
-	outlivesBarePod := ownerKind == OwnerKindOfBarePod && len(endpoint.GetOwnerReferences()) == 0
-	if outlivesBarePod && noted == (EndpointRetentionAnnotations{}) {
+// only the agent has recorded so far that the pod was orphaned. ownerKind and podUID are from the endpoint's status.
+func RetainedAfter(endpoint metav1.Object, ownerKind, podUID string) string {
+	noted, orphan := RetentionAnnotationsOf(endpoint), OrphanNote(ownerKind, podUID)
+	if orphan != "" && orphan != noted.Orphan && noted.After == "" && len(endpoint.GetOwnerReferences()) == 0 {
 		return AfterOrphaning
 	}
 	return noted.After
+}
+
+// OrphanNote returns [EndpointRetentionAnnotations].Orphan for the pod of an endpoint, or "" if that pod has an owner.
+func OrphanNote(ownerKind, podUID string) string {
+	if ownerKind != OwnerKindOfBarePod {
+		return ""
+	}
+	return "pod/" + podUID
 }
 
 // hasOrphanRetentionExpired reports whether an orphaned pod's addresses have waited long enough for the

@@ -22,8 +22,8 @@ func TestOrphanedPodKeepsItsAddressesUntilItsStatefulSetReturnsOrAWeekHasPassed(
 		"released after eight":         !keeps(gone, 8*24*time.Hour),
 		"released with fewer replicas": !keeps(StatefulSetRetention{UID: "b"}, 0),
 		"the same with whenDeleted":    !keeps(StatefulSetRetention{UID: "b", RetentionPolicy: RetentionPolicy{WhenDeleted: true}}, 0),
-		"kept by the agent's record":   gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, OwnerKindOfBarePod)),
-		"released if it had its owner": !gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, "StatefulSet")),
+		"kept by the agent's record":   gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, OwnerKindOfBarePod, "u")),
+		"released if it had its owner": !gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, "StatefulSet", "u")),
 	} {
 		if !holds {
 			t.Errorf("not so: %s", claim)

@@ -11,8 +11,9 @@ import (
 // These annotations of a SpiderEndpoint store a copy of its StatefulSet's address retention policy, see
 // [EndpointRetentionAnnotations].
 const (
-	RetainedAfterAnnotation = "holdfast.dev/retained-after"
-	RetainedSinceAnnotation = "holdfast.dev/retained-since"
+	RetainedAfterAnnotation  = "holdfast.dev/retained-after"
+	RetainedSinceAnnotation  = "holdfast.dev/retained-since"
+	retainedOrphanAnnotation = "holdfast.dev/retained-orphan"
 )
 
 // StatefulSetRetention is the retention policy of a StatefulSet together with the StatefulSet's UID. The zero
@@ -56,18 +57,21 @@ type EndpointRetentionAnnotations struct {
 	// Since is the time since which the addresses have been retained although no StatefulSet wants the pod.
 	// It is empty while the pod is wanted. The time limit for orphaned pods counts from it.
 	Since string
+	// Orphan names the orphaned pod whose addresses have been retained since then. The agent's record of that
+	// orphaning counts no more, so a retention that has ended does not begin again.
+	Orphan string
 }
 
 // RetentionAnnotationsOf reads the copy of a StatefulSet's address retention policy from the annotations of a
 // SpiderEndpoint.
 func RetentionAnnotationsOf(endpoint metav1.Object) EndpointRetentionAnnotations {
 	of := endpoint.GetAnnotations()
-	return EndpointRetentionAnnotations{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
+	return EndpointRetentionAnnotations{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation], Orphan: of[retainedOrphanAnnotation]}
 }
 
 // Patch returns the annotations for a merge patch, in which nil removes one.
 func (a EndpointRetentionAnnotations) Patch() map[string]*string {
-	patch := map[string]*string{RetainedAfterAnnotation: &a.After, RetainedSinceAnnotation: &a.Since}
+	patch := map[string]*string{RetainedAfterAnnotation: &a.After, RetainedSinceAnnotation: &a.Since, retainedOrphanAnnotation: &a.Orphan}
 	for key, value := range patch {
 		if *value == "" {
 			patch[key] = nil
@@ -99,7 +103,9 @@ func (s StatefulSetRetention) DesiredAnnotations(was EndpointRetentionAnnotation
 	switch {
 	case s.UID == "" && was.hasOrphanRetentionExpired(now):
 		next.After = ""
-	case s.UID == "" && was != (EndpointRetentionAnnotations{}):
+	case s.UID == "" && was.After+was.Orphan != "":
+	case s.UID == "" && s.WhenOrphaned:
+		next.After, next.Since = AfterOrphaning, "" // The time is that of an earlier retention.
 	case s.WhenOrphaned && !s.WhenDeleted:
 		next.After = AfterOrphaning
 	case !s.WhenDeleted:

@@ -39,7 +39,14 @@ func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set keep.S
 	is := identity.RetentionAnnotationsOf(e)
 	known := is
 	known.After = e.Record.RetainedAfter // This value includes an orphaning that only the agent has recorded.
-	return retentionAnnotationUpdate{e, is, set.Retention.DesiredAnnotations(known, set.Wants(ordinal), time.Now())}
+	if known.After != is.After {
+		known.Since = "" // The time is that of an earlier retention.
+	}
+	next := set.Retention.DesiredAnnotations(known, set.Wants(ordinal), time.Now())
+	if next.Orphan = ""; next.Since != "" {
+		next.Orphan = identity.OrphanNote(e.Record.OwnerKind, e.Record.PodUID)
+	}
+	return retentionAnnotationUpdate{e, is, next}
 }
 
 // isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has

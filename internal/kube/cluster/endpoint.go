@@ -60,7 +60,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 		OwnerKind: stored.Status.OwnerControllerType,
 		OwnerName: stored.Status.OwnerControllerName,
 
-		RetainedAfter: identity.RetainedAfter(stored, stored.Status.OwnerControllerType),
+		RetainedAfter: identity.RetainedAfter(stored, stored.Status.OwnerControllerType, stored.Status.Current.UID),
 		Refused:       refusedAddresses(stored),
 	}
 	e.Sticky, e.EndsWith = decodeOwners(stored.OwnerReferences)
