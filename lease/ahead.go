@@ -82,7 +82,7 @@ func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
 }
 
 // Evict gives up an address that no sandbox uses and that is only retained for a future pod. [Lessee.Tidy]
-// later removes the pin, as for an address whose ADD never came. Evict reports false and does nothing if the
+// later removes the pin, although the endpoint lists the address. Evict reports false and does nothing if the
 // journal entry has changed since the caller read it, or another call is about to assign the address.
 func (l *Lessee) Evict(retained Entry) bool {
 	l.mu.Lock()
@@ -91,7 +91,7 @@ func (l *Lessee) Evict(retained Entry) bool {
 	if e.State != Retained || !sameEntry(&e, &retained) || l.busy[e.Addr] {
 		return false
 	}
-	e.Ahead = true
+	e.Evicted = true
 	l.markForUnpinning(e)
 	return true
 }
@@ -133,7 +133,7 @@ func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Request) error {
 	l.mu.Lock()
 	var misplaced []Entry
 	for _, e := range l.entries {
-		if e.Ahead && e.Identity() == r.identity() && !r.asksFor(e.Addr) {
+		if e.isUnrequested() && e.Identity() == r.identity() && !r.asksFor(e.Addr) {
 			misplaced = append(misplaced, l.markForUnpinning(e))
 		}
 	}
@@ -157,7 +157,7 @@ func (l *Lessee) hasAddrsAwaitingAdd(id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Ahead && e.Identity() == id {
+		if e.isUnrequested() && e.Identity() == id {
 			return true
 		}
 	}

@@ -70,6 +70,8 @@ type Entry struct {
 	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
 	// yet.
 	Ahead bool `json:"ahead,omitempty"`
+	// Evicted is set if [Lessee.Evict] has given the address up. An earlier release ignores it, and retains the address again.
+	Evicted bool `json:"evicted,omitempty"`
 	// Pinning is set while [Lessee.Adopt] pins the address to the name of its pod. The pin may or may not
 	// exist yet.
 	Pinning bool `json:"pinning,omitempty"`

@@ -59,7 +59,7 @@ func (e *Entry) Phase() Phase {
 		switch {
 		case hasSandbox:
 			return PhasePlacing
-		case e.Ahead && !hasPod:
+		case e.isUnrequested() && !hasPod:
 			return PhaseUnrequested
 		case e.Together > 0:
 			return PhaseAdoptionInterrupted
@@ -83,6 +83,9 @@ func (e *Entry) Phase() Phase {
 	}
 	return PhaseFree
 }
+
+// isUnrequested reports whether the identity loses the address unless an ADD asks for it.
+func (e *Entry) isUnrequested() bool { return e.Ahead || e.Evicted }
 
 // Prepared reports whether the entry is in [PhasePrepared].
 func (e *Entry) Prepared() bool { return e.Phase() == PhasePrepared }

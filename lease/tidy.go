@@ -239,7 +239,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	}
 	switch pin, pinned := b.PinAt(addr); {
 	case id.Validate() != nil:
-		e.Ahead = false // An earlier release journaled this invalid identity: neither pin nor endpoint can exist.
+		e.Ahead, e.Evicted = false, false // An earlier release journaled this invalid identity: neither pin nor endpoint can exist.
 	case !pinned && e.State == Placing:
 		// The update that pins the address may still be in flight, so a second update makes the outcome
 		// certain. A SpiderEndpoint that lists the address is ignored, because it dates from an earlier pin.
@@ -249,10 +249,10 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		}
 	case pinned && pin.Identity.Same(id):
 		named := false
-		if !e.Ahead {
+		if !e.isUnrequested() {
 			named, err = l.isNamedByEndpoint(ctx, &e)
 		}
-		if err == nil && !named && !e.Ahead && id.Holder().IsObject() {
+		if err == nil && !named && !e.isUnrequested() && id.Holder().IsObject() {
 			return nil
 		}
 		if err == nil && !named {
@@ -267,7 +267,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 			return nil
 		}
 	}
-	if err == nil && e.Ahead {
+	if err == nil && e.isUnrequested() {
 		err = l.removeFromEndpoint(ctx, &e)
 	}
 	if err != nil {
