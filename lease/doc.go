@@ -319,8 +319,8 @@
 // sandboxes that had it last are gone, it may end the cool-down ([Lessee.EndRest]). An address that is kept
 // for the next sandbox of its pod, or that is in conflict, continues to cool down.
 //
-// A pod may get its addresses before it has an identity: a backup restores the pod, and
-// its StatefulSet adopts it afterwards. [Lessee.Adopt] then pins the addresses that the
+// A pod may get its addresses before it has an identity: a user creates the pod, and
+// a StatefulSet adopts it afterwards. [Lessee.Adopt] then pins the addresses that the
 // pod has, in the order of a placement, while the pod goes on using them. If the identity
 // has other addresses from an earlier pod, the running pod's addresses replace them, as after
 // a change of pools: the endpoint names the new ones, and the pins of the old ones are

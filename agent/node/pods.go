@@ -200,6 +200,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			case was == nil && cluster.AwaitsAddress(pod) && !identity.IsMirrorPod(pod):
 				a.preparations.Go(func() { a.prepareAddressesForPod(ctx, pod) })
 			case cluster.HasTerminalPhase(pod) && !hadEnded,
+				was != nil && identity.IsAdoptable(was) != identity.IsAdoptable(pod),
 				was != nil && a.addressOwnerOfPod(was) != a.addressOwnerOfPod(pod):
 				a.endpoints.Enqueue(pod.Namespace, pod.Name)
 				a.leaks.triggerLeakCheck()

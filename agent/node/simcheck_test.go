@@ -324,7 +324,7 @@ func (h *sim) agree() {
 			continue // the endpoint shows one of them
 		}
 		e := endpoints[p.identity()]
-		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() && !p.mayCountAsBare() {
+		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() {
 			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
 		h.checkOwner(p, &e)
@@ -334,7 +334,7 @@ func (h *sim) agree() {
 				if !slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
 					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
 				}
-				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !p.mayCountAsBare() && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) && !h.mayLose(p) {
+				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) && !h.mayLose(p) {
 					h.fail("%s uses %s, which has not got its pin", name, addr)
 				}
 			}

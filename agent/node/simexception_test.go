@@ -31,8 +31,6 @@ const (
 	renumberingWithdrawn simException = "renumbering-withdrawn: If you withdraw a request to renumber"
 	poolSwitched         simException = "pool-switched: another pool with `ipam.statefulSetPoolChange=switch`"
 	endpointDeleted      simException = "endpoint-deleted: The pod's SpiderEndpoint is deleted"
-	startedWithoutOwner  simException = "started-without-owner: A pod that [has no owner]"
-	orphanWithoutJournal simException = "orphan-without-journal: So does an orphaned pod that needs a new sandbox"
 	homeLostInARestore   simException = "home-lost-in-a-restore: After a restore of etcd or the deletion of an IPBlock"
 	homeLostWithItsBlock simException = "home-lost-with-its-block: After a restore of etcd or the deletion of an IPBlock"
 

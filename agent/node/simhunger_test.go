@@ -19,9 +19,6 @@ func (h *sim) hungry(p *simPod) {
 	if p.machine != nil && p.machine.moved && h.claim(p.machine) == nil {
 		return // The pod names a claim that the ipam-extensions do not create again.
 	}
-	if h.allows(startedWithoutOwner, p.mayCountAsBare() && len(p.static) > 0) {
-		return
-	}
 	used := h.used(p)
 	for _, ifname := range p.interfaces {
 		if p.namesSubnet && p.networks[ifname] == simApps() {

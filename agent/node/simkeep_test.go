@@ -89,6 +89,15 @@ func TestKeeping(t *testing.T) {
 			h.finishCoolDowns()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released after a week")
 		}},
+		"PodThatIsOrphanedBeforeItStartsGetsItsAddress": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			had := p.addresses()[0]
+			p = h.deletePod(p)
+			h.orphanPods(p.set)
+			h.runOn("b", p)
+			h.expect(p.uses(had), "the pod has its address")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)

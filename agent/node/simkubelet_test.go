@@ -75,9 +75,6 @@ func (h *sim) nextInterface(p *simPod) {
 		return
 	}
 	if p.sandbox == nil {
-		if h.allows(orphanWithoutJournal, p.orphan && h.lostRecords()+h.setBacks > 0) {
-			h.treatAsBare(p)
-		}
 		h.sandboxes++
 		p.sandbox = &simSandbox{container: fmt.Sprintf("s%d", h.sandboxes), nodeUID: a.node.UID, begun: time.Now(), addrs: map[string][]netip.Addr{}}
 		h.nameNetns(p.node, p.sandbox.container)

@@ -207,25 +207,18 @@ func (h *sim) orphanPods(s *simSet) {
 		if p := h.pods[name]; p.set == s {
 			h.logf("pod %s is orphaned", name)
 			p.orphan = true
-			isFromOtherIPAM := func(addr netip.Addr) bool { return h.lastAnswers[addr].pod == nil }
-			if h.allows(startedWithoutOwner, len(p.ranWith) == 0) || h.allows(orphanWithoutJournal, slices.ContainsFunc(slices.Collect(maps.Keys(p.ranWith)), isFromOtherIPAM)) {
-				h.treatAsBare(p)
-			}
-			h.update(p, func(pod *corev1.Pod) { pod.OwnerReferences = nil })
+			h.update(p, disown)
 		}
 	}
 	h.deleteSet(s)
 	s.orphaning = true
 }
 
-// treatAsBare notes that an orphan may count as a pod without an identity, until it is adopted.
-func (h *sim) treatAsBare(p *simPod) {
-	p.adopted = true
-	h.forgetHome(p.name)
-	h.forgetPromises(p.name)
+// disown leaves a StatefulSet's pod with only the label that says what it is.
+func disown(pod *corev1.Pod) {
+	pod.OwnerReferences = nil
+	metav1.SetMetaDataLabel(&pod.ObjectMeta, appsv1.StatefulSetPodNameLabel, pod.Name)
 }
-
-func (p *simPod) mayCountAsBare() bool { return p.orphan && p.adopted }
 
 // recreateOrphaningSet creates a StatefulSet again, sometimes with fewer replicas.
 func (h *sim) recreateOrphaningSet() {

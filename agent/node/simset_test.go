@@ -137,8 +137,8 @@ func inNet(two bool) simTemplate {
 	return simTemplate{simFirst: simNet()}
 }
 
-// restore is a backup that brings a StatefulSet's pod back without its owner. It is a
-// pod like any other until the StatefulSet adopts it, and gets an address of its own.
+// restore is a backup that brings a StatefulSet's pod back without its owner. It has to get the homes of its name. If there
+// are none, it also lacks its labels, and is a pod like any other until the StatefulSet adopts it.
 // Pods that no StatefulSet wants would stay without an owner and exhaust the pools.
 func (h *sim) restore() {
 	s := h.sets[h.random.IntN(len(h.sets))]
@@ -146,9 +146,15 @@ func (h *sim) restore() {
 	if h.pods[p.name] != nil || !h.wanted(p.name) || h.choices(s) != nil {
 		return
 	}
-	p.restored = true
-	h.waiveHomes(startedWithoutOwner, ofIdentity(p.name))
+	hasHome := slices.ContainsFunc(slices.Collect(maps.Keys(h.home)), func(at simPlace) bool { return at.identity == p.name })
+	if p.restored = !hasHome; p.restored {
+		h.create(p)
+		return
+	}
+	h.count("pod of a kept name created without its owner")
+	p.set, p.orphan = s, true
 	h.create(p)
+	h.update(p, disown)
 }
 
 // adopt makes a StatefulSet the owner of a pod.

@@ -94,10 +94,21 @@ func (r AddressKeepingRules) hasConfiguredOwnerKind(pod *corev1.Pod) bool {
 }
 
 // isStatefulSetPod reports whether the pod's controller is a StatefulSet of apps/v1. A kind of that name in
-// another API group does not guarantee stable pod names.
+// another API group does not guarantee stable pod names. A pod that has lost its controller, by an orphaning or a
+// backup, still has the label that its StatefulSet gave it.
 func isStatefulSetPod(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
-	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String()
+	if owner == nil {
+		return IsAdoptable(pod) && pod.Labels[appsv1.StatefulSetPodNameLabel] == pod.Name
+	}
+	return owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String()
+}
+
+// IsAdoptable reports whether a StatefulSet could become a pod's owner: the pod has no controller, an ordinal in its name, and
+// labels for a selector.
+func IsAdoptable(pod *corev1.Pod) bool {
+	_, _, hasOrdinal := SplitStatefulSetPodName(pod.Name)
+	return hasOrdinal && len(pod.Labels) > 0 && metav1.GetControllerOfNoCopy(pod) == nil && !hasGeneratedName(pod) && !IsMirrorPod(pod)
 }
 
 // RuntimePodUID returns the UID by which the container runtime knows the pod. For a static pod this is the

@@ -73,15 +73,21 @@ func hasGeneratedName(pod *corev1.Pod) bool {
 	return base != "" && ok && len(end) == randomSuffixLength && strings.Trim(end, randomSuffixLetters) == ""
 }
 
-// Ordinal returns the number at the end of a pod's name. ok is true only for a pod with a controller and a
+// Ordinal returns the number at the end of a pod's name. ok is true only for a StatefulSet's pod, or one with a controller and a
 // stable name. A pod that runs a virtual machine of a VirtualMachinePool has the ordinal of that machine.
 func Ordinal(pod *corev1.Pod) (ordinal int32, ok bool) {
 	if ordinal, ok := ordinalInMachinePool(pod); ok {
 		return ordinal, true
 	}
-	if _, reason := stableOwnerOf(pod); reason != "" {
+	if _, reason := stableOwnerOf(pod); reason != "" && !isStatefulSetPod(pod) {
 		return 0, false
 	}
 	_, ordinal, ok = SplitStatefulSetPodName(pod.Name)
 	return ordinal, ok
+}
+
+// IsOfAnyStatefulSet reports whether a pod's controller is a StatefulSet of any API group.
+func IsOfAnyStatefulSet(pod *corev1.Pod) bool {
+	owner := metav1.GetControllerOf(pod)
+	return owner != nil && owner.Kind == "StatefulSet"
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
@@ -157,7 +156,7 @@ func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, rea
 	// A Kubernetes operator may annotate each of its pods with a single address. That address applies
 	// whatever the pod's ordinal is.
 	ordinal, ok := identity.Ordinal(pod)
-	ofStatefulSet := ok && metav1.GetControllerOf(pod).Kind == "StatefulSet"
+	ofStatefulSet := ok && identity.IsOfAnyStatefulSet(pod)
 	picksFromList := ok && len(list) > 1
 	if ofStatefulSet || picksFromList {
 		if int(ordinal) >= len(list) {

@@ -108,7 +108,7 @@ func staticAddressesOfPod(pod *corev1.Pod) (staticAddresses, error) {
 		if !ordered {
 			return length == 1
 		}
-		if length > 1 || metav1.GetControllerOf(pod).Kind == "StatefulSet" {
+		if length > 1 || identity.IsOfAnyStatefulSet(pod) {
 			return i == int(ordinal)
 		}
 		return length == 1
