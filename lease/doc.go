@@ -457,7 +457,7 @@
 //     if the pod moves, or the journal is lost, before the endpoint is written
 //     again. An address that is kept for a pod that neither exists nor is wanted is given up
 //     in this way. If the pod runs without an address of Holdfast, an earlier lessee may write the
-//     endpoint again, and its addresses stay until the next pod runs. If an earlier Node object of
+//     endpoint again, and its addresses stay for up to two hours. If an earlier Node object of
 //     the same name leased the addresses of the pod, they stay leased as long as the pod exists,
 //     because no record of all its addresses is left.
 //   - The pin of an address that a pod gets although its endpoint lacks it, because the identity has just
@@ -472,7 +472,8 @@
 //     that the survey has pinned to a starting pod stays so until that pod runs or ends.
 //   - A lost journal. [Lessee.Start] gets the addresses that pods and endpoints
 //     show to be in use. Any other address in use is safe only for the length of the
-//     quarantine. The known ones have an [UnknownSandbox]: they come back at the end
+//     quarantine, unless the caller finds it in a sandbox ([Lessee.Search]).
+//     The known ones have an [UnknownSandbox]: they come back at the end
 //     of their pod, and not by a DEL. The network status of a pod that has never started may be a
 //     copy, so it keeps an address from other pods, but only an ADD that asks for that address gets it.
 //   - A node that is cut off during a restore of etcd. It goes on assigning the free

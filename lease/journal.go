@@ -72,6 +72,9 @@ type Entry struct {
 	Ahead bool `json:"ahead,omitempty"`
 	// Evicted is set if [Lessee.Evict] has given the address up. An earlier release ignores it, and retains the address again.
 	Evicted bool `json:"evicted,omitempty"`
+	// Unsearched is set for a Cooling address that a sandbox may have which the journal does not know. It cools down
+	// until [Lessee.Search] has not found it.
+	Unsearched bool `json:"unsearched,omitempty"`
 	// Pinning is set while [Lessee.Adopt] pins the address to the name of its pod. The pin may or may not
 	// exist yet.
 	Pinning bool `json:"pinning,omitempty"`

@@ -43,6 +43,8 @@ type Lessee struct {
 	cluster  Cluster
 	now      func() time.Time
 	coolDown time.Duration
+	// searches is [Config].Searches.
+	searches bool
 
 	// mu guards all fields below, except the key locks and yieldLock.
 	mu sync.Mutex
@@ -86,6 +88,8 @@ type Config struct {
 	Now func() time.Time
 	// CoolDown is how long a released address stays unused before another pod may get it.
 	CoolDown time.Duration
+	// Searches is set if the caller can look into the node's sandboxes, and calls [Lessee.Search] every few seconds.
+	Searches bool
 }
 
 // New returns a Lessee with the entries of the journal. It can answer for pods in
@@ -96,7 +100,7 @@ func New(c Config) (*Lessee, error) {
 		return nil, fmt.Errorf("load the journal: %w", err)
 	}
 	l := &Lessee{
-		node: c.Node, cluster: c.Cluster, now: c.Now, coolDown: c.CoolDown,
+		node: c.Node, cluster: c.Cluster, now: c.Now, coolDown: c.CoolDown, searches: c.Searches,
 		entries:        map[netip.Addr]Entry{},
 		journal:        journalWriter{disk: c.Disk, dirty: map[netip.Addr]bool{}},
 		blocks:         map[netip.Prefix]cachedBlock{},
@@ -661,6 +665,7 @@ func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(
 			e.State = Retained
 		default:
 			l.startCoolDown(&e, max(minCoolDown, l.coolDown))
+			e.Unsearched = l.searches && slices.Contains(sandboxes, UnknownSandbox)
 		}
 		l.setJournalEntry(e)
 	}

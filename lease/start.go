@@ -56,7 +56,7 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 		}
 	}
 	for addr := range l.freeAddrs() {
-		e := Entry{Addr: addr}
+		e := Entry{Addr: addr, Unsearched: l.searches}
 		l.startCoolDown(&e, quarantine)
 		l.setJournalEntry(e)
 	}

@@ -86,6 +86,9 @@ func (l *Lessee) expireCoolDowns() {
 	for addr, e := range l.entries {
 		switch {
 		case l.busy[addr]:
+		case l.searches && e.Unsearched && !now.Before(l.FreeAt(&e)) && l.isLeasedToThisNode(addr):
+			l.startCoolDown(&e, searchLead)
+			l.setJournalEntry(e)
 		case e.State == Cooling && !now.Before(l.FreeAt(&e)):
 			l.dropJournalEntry(addr)
 			l.freedAt[addr], some = now, true

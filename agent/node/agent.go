@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -73,6 +75,8 @@ type Agent struct {
 	leaks        *addressLeakTracker
 	ipamClaims   *ipamClaimTracker
 	netns        netnsDir
+	// findInSandboxes returns those of the addresses that a sandbox has. It is nil without the container node-network.
+	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
 
 	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
@@ -128,6 +132,11 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a.leaks = newAddressLeakTracker(d.Now, c.GC.Delay.Duration)
 	a.ipamClaims = newIPAMClaimTracker()
 	a.netns = netnsDir(o.NetnsDir)
+	if o.NodeNetwork != "" {
+		a.findInSandboxes = func(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
+			return nodenet.FindAddresses(ctx, o.NodeNetwork, addrs)
+		}
+	}
 	return a
 }
 
@@ -183,6 +192,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 	}
 	a.lessee, err = lease.New(lease.Config{
 		Node: a.node, Cluster: a.endpointView, Disk: a.assignments, Now: a.Now, CoolDown: a.config.CoolDown.Duration,
+		Searches: a.findInSandboxes != nil,
 	})
 	if err != nil {
 		return err
@@ -197,7 +207,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.encodedGatewayAndRoutes,
 		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
-		Now: a.Now, Log: a.Log, Queue: endpointQueue,
+		Now: a.Now, Log: a.Log, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
 	})
 	a.network = routing.New(routing.Config{
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.informer,

@@ -206,7 +206,7 @@ func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
 	a.leaks.pollingSandboxes.Store(looking)
 	a.metrics.Leftover.Set(float64(left))
 	a.leaks.pruneTimers(ofPod)
-	return errors.Join(errs...)
+	return errors.Join(append(errs, a.lessee.Search(ctx, a.findInSandboxes))...)
 }
 
 // releasePodAddressesIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not

@@ -273,11 +273,11 @@ func (h *sim) brokenAt(n *simNode) (broken []func()) {
 }
 
 // loseJournal replaces an agent's disk while its pods run on. A pod of which
-// nothing but the journal tells is safe for the quarantine only, so no such
-// pod may be there. Nor may one whose kubelet has yet to say that its sandbox is
+// nothing but the journal tells gets no records again, so no such
+// pod may be there, only a sandbox without a pod. Nor may one whose kubelet has yet to say that its sandbox is
 // another one: it does so within seconds, which is less than it takes.
 func (h *sim) loseJournal(n *simNode) {
-	if h.outlived(n) || h.isRecovering() {
+	if h.isRecovering() {
 		return
 	}
 	reported := map[string]bool{}

@@ -407,12 +407,8 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 	if !p.sandbox.whole(p) || p.leaving || mayLackNetworks || p.uses(pin.Addr) || !h.wanted(p.identity()) {
 		return
 	}
-	_, wasDeleted := h.untold[p.identity()]
-	failedToMigrate := p.machine != nil && len(p.networks) == 0
-	lostJournal := p.sandbox.nodeUID != p.node.uid(h) || slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.SandboxUnknown() })
-	lostEndpoint := wasDeleted && len(p.interfaces) == 0
 	lostStatus := h.setBacks > 0 && len(cluster.NetworkStatus(h.objectOf(p))) == 0 && len(p.networks.annotations("")) > 0
-	if !h.allows(lostNetworkReleasedLate, failedToMigrate || lostJournal || lostEndpoint || lostStatus) && !h.mayLose(p) {
+	if !h.allows(releasedLateAfterRestore, lostStatus) && !h.mayLose(p) {
 		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
 	}
 }

@@ -35,11 +35,11 @@ const (
 	homeLostWithItsBlock simException = "home-lost-with-its-block: After a restore of etcd or the deletion of an IPBlock"
 
 	// Promises 3 and 5.
-	leasesHeldDown          simException = "leases-held-down: addresses that a node leases while it is down"
-	addressContested        simException = "address-contested: If the annotations of several pods name it"
-	podKeepsLostNodesLeases simException = "pod-keeps-lost-nodes-leases: A pod that is still bound to it"
-	lostNetworkReleasedLate simException = "lost-network-released-late: The address in a network that a pod has lost is released only"
-	pinnedUntilPodEnds      simException = "pinned-until-pod-ends: stays pinned until its pod ends"
+	leasesHeldDown           simException = "leases-held-down: addresses that a node leases while it is down"
+	addressContested         simException = "address-contested: If the annotations of several pods name it"
+	podKeepsLostNodesLeases  simException = "pod-keeps-lost-nodes-leases: A pod that is still bound to it"
+	releasedLateAfterRestore simException = "released-late-after-restore: if the snapshot was taken while the pod started"
+	pinnedUntilPodEnds       simException = "pinned-until-pod-ends: stays pinned until its pod ends"
 
 	// Other limits.
 	assignedWhileDropped      simException = "assigned-while-dropped: at the moment when its [automatic pool](subnets.md) drops it"

@@ -98,6 +98,34 @@ func TestKeeping(t *testing.T) {
 			h.runOn("b", p)
 			h.expect(p.uses(had), "the pod has its address")
 		}},
+		"SandboxThatNoRecordShowsKeepsItsAddressAfterALostJournal": {script: func(h *sim) {
+			h.putPool("storage", simStorage().subnet, addr.String())
+			a := h.nodeNamed("a")
+			h.runOn("a", h.createPod(simNamespace, "first", inStorage))
+			h.deleteByForce()
+			h.loseJournal(a)
+			h.expect(h.outlived(a) && h.lostRecords() == 1, "the sandbox has outlived pod and journal")
+			h.settle()
+			h.expect(len(a.disk.Entries()) == 1, "the address is still in quarantine")
+			h.vanishAt(a)
+			h.finishCoolDowns()
+			h.runOn("a", h.createPod(simNamespace, "second", inStorage))
+		}},
+		"LostNetworkIsReleasedAlthoughTheJournalWasLostDuringTheStart": {script: func(h *sim) {
+			p, a := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()}), h.nodeNamed("a")
+			h.runOn("a", p)
+			p.set.template = simTemplate{"data": simApps()}
+			h.putPool(simApps().pool4, simApps().subnet, "10.6.0.1")
+			p = h.deletePod(p)
+			h.bind(p, a)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.loseJournal(a)
+			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 3, "the journal is lost before the old addresses")
+			h.finishCoolDowns()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)

@@ -36,6 +36,9 @@ type DesiredStateChange struct {
 	// to delete. Put is applied first.
 	Put    []Route        `json:"put,omitempty"`
 	Remove []netip.Prefix `json:"remove,omitempty"`
+
+	// Find asks which of these addresses are in the node's sandboxes ([FindAddresses]). Such a message changes nothing.
+	Find []netip.Addr `json:"find,omitempty"`
 }
 
 // Pod is the sandbox of a pod on this node. The node-network container normally restores a pod's lost routes
@@ -85,4 +88,6 @@ type ProblemReport struct {
 	// Taken describes, by destination, the routes of other programs that conflict with routes that the agent
 	// has asked for. The conflicting routes stay in place, so packets do not go where the agent wants them.
 	Taken map[netip.Prefix]string `json:"taken,omitempty"`
+	// Found answers [DesiredStateChange].Find. It is nil unless all sandboxes were searched.
+	Found []netip.Addr `json:"found,omitzero"`
 }

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -51,14 +53,40 @@ func (c *Client) Send(ctx context.Context, change DesiredStateChange) (report Pr
 // Close ends the connection. The node's network keeps the state that was last sent.
 func (c *Client) Close() { _ = c.conn.Close() }
 
-// Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It serves one
-// connection at a time, which suffices because an agent's connection closes when the agent exits.
+// FindAddresses returns those of the addresses that an interface in one of the node's sandboxes has.
+func FindAddresses(ctx context.Context, path string, addrs []netip.Addr) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	client, err := Dial(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	report, err := client.Send(ctx, DesiredStateChange{Find: addrs})
+	if err == nil && report.Found == nil {
+		err = fmt.Errorf("the container of the node's network has not searched the sandboxes: %q", report.Problems)
+	}
+	return report.Found, err
+}
+
+// Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It makes one
+// call of apply at a time.
 func Serve(ctx context.Context, path string, apply func(DesiredStateChange) ProblemReport) error {
 	listener, err := listen(path)
 	if err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
+	var connections sync.WaitGroup
+	defer connections.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var turn sync.Mutex
+	applyInTurn := func(c DesiredStateChange) ProblemReport {
+		turn.Lock()
+		defer turn.Unlock()
+		return apply(c)
+	}
 	for {
 		conn, err := listener.AcceptUnix()
 		if ctx.Err() != nil {
@@ -67,7 +95,7 @@ func Serve(ctx context.Context, path string, apply func(DesiredStateChange) Prob
 		if err != nil {
 			return fmt.Errorf("accept the agent's connection: %w", err)
 		}
-		serveConnection(ctx, conn, apply)
+		connections.Go(func() { serveConnection(ctx, conn, applyInTurn) })
 	}
 }
 

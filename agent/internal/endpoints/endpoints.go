@@ -67,6 +67,8 @@ type Config struct {
 	NamespaceMayUse func(namespace string, addr netip.Addr) bool
 	HasNetworkGroup func(namespace string) bool
 	Identities      identity.AddressKeepingRules
+	// FindInSandboxes returns those of the addresses that a sandbox of the node has. It may be nil.
+	FindInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
 	// StickyOnly is set if a SpiderEndpoint is written only for pods that keep their addresses, such as a
 	// StatefulSet's pods.
 	StickyOnly bool
@@ -215,7 +217,7 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(w.writeFromJournal(ctx, namespace, name), w.dropLostAddresses(ctx, namespace, name))
+	return errors.Join(w.writeFromJournal(ctx, namespace, name), w.dropAssumedAddresses(ctx, namespace, name), w.dropLostAddresses(ctx, namespace, name))
 }
 
 // writeFromJournal gives the endpoint of a pod or virtual machine the addresses that the journal has for it.
@@ -273,6 +275,12 @@ func (w *Writer) RefillCacheFromList(ctx context.Context) error {
 	}
 	w.View.replaceCacheFromList(listed, list.ResourceVersion)
 	w.EnqueueOutdated()
+	for _, pod := range w.Pods.All() {
+		// Another node may have written the endpoint of a pod that runs without any address of Holdfast.
+		if pod.Status.PodIP != "" && w.Identities.IdentityOf(pod).Sticky && len(w.journalEntriesOfPod(pod)) == 0 {
+			w.Enqueue(pod.Namespace, pod.Name)
+		}
+	}
 	return nil
 }
 

@@ -12,6 +12,7 @@
 //	returnroute.go  lets pods of other nodes pass a strict rp_filter
 //	firewall.go     accepts the packets of pods in the forward chains, with bridges.go
 //	firewalld.go    finds pods that firewalld does not trust
+//	find.go         searches the sandboxes for addresses
 //	conf.go         restores the container runtime's CNI configuration files
 //
 // The keeper stores nothing. Each CNI ADD of the coordinator plugin saves its request on disk, and the keeper
@@ -138,6 +139,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // apply applies a change from the agent, and returns the report to send back.
 func (k *Keeper) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
+	if len(c.Find) > 0 {
+		return findAddresses(k.NetnsDir, c.Find)
+	}
 	k.mu.Lock()
 	if c.Cluster != nil {
 		k.records.Cluster, k.recordsChanged = c.Cluster, true
