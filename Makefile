@@ -143,10 +143,17 @@ mutants: test-programs ## plant each known bug in our own code and see which tes
 	@mkdir -p $(RESULTS)
 	nice go run ./mutants $(if $(MOST),-most $(MOST)) $(if $(SHARE),-share $(SHARE)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
 
-crash: build $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
+LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/compat/releases.txt))
+$(LAST_RELEASE):
+	rm -rf $@.tree && mkdir -p $@.tree
+	git archive $(@F) | tar --extract --directory $@.tree
+	go -C $@.tree build -ldflags "-s -w" -o programs/ ./cmd/holdfast-agent ./cmd/holdfast-controller
+	mv $@.tree/programs $@ && rm -rf $@.tree
+
+crash: build $(LAST_RELEASE) $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
 	@mkdir -p $(RESULTS)
 	go build -o $(BIN)/crash ./e2e/crash
-	$(BIN)/crash -json $(RESULTS)/crash.json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
+	$(BIN)/crash -earlier $(LAST_RELEASE) -json $(RESULTS)/crash.json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
 
 .PHONY: bench bench-docs counts microbench
 bench: build $(BIN)/etcd $(BIN)/kube-apiserver $(if $(QUICK),,$(BIN)/whereabouts $(BIN)/multus $(BIN)/helm) ## what a pod start costs beside the alternatives, as root (EXTENT=manual or goals for a short run, HOLDFAST=directory of another build, OUT=directory, PODS=1000 ROUNDS=5 LIMIT=2m PEER_LIMIT=5s IDLE=1m CROWD=10000, RESUME=yes after an interruption)

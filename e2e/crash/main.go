@@ -5,6 +5,9 @@
 // delays their requests to the API server, pauses and kills the API server, and removes nodes (faults.go,
 // lost.go).
 //
+// With -earlier, every second node begins with the programs of an earlier release, and each restart of a program is an
+// upgrade or a rollback.
+//
 // The run makes these checks (check.go):
 //
 //   - The ledger checks the agents' answers alone (ledger.go). No two running sandboxes share an address, a
@@ -49,7 +52,9 @@ type options struct {
 	seed    uint64
 	// agent and controller are the paths of the programs.
 	agent, controller string
-	json              string
+	// earlier is a directory with both programs of an earlier release, or empty.
+	earlier string
+	json    string
 }
 
 // parse reads the command line.
@@ -60,11 +65,15 @@ func parse() (options, error) {
 	flag.StringVar(&o.agent, "agent", filepath.Join(apitest.BinDir(), "holdfast-agent"), "`path` of the agent under test")
 	flag.StringVar(&o.controller, "controller", filepath.Join(apitest.BinDir(), "holdfast-controller"), "`path` of the controller under test")
 	flag.StringVar(&o.json, "json", "", "`file` for the result of each check, as `go test -json` writes it")
+	flag.StringVar(&o.earlier, "earlier", "", "`directory` with agent and controller of an earlier release, which run beside those under test")
 	flag.Parse()
 	if flag.NArg() > 0 || o.minutes <= 0 {
 		return o, errors.New("there are only flags, and -minutes is more than 0: see -help")
 	}
-	for _, path := range []*string{&o.agent, &o.controller} {
+	for _, path := range []*string{&o.agent, &o.controller, &o.earlier} {
+		if *path == "" {
+			continue
+		}
 		var err error
 		if *path, err = filepath.Abs(*path); err != nil { // Programs start in their own directories.
 			return o, err

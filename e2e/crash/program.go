@@ -21,6 +21,8 @@ type program struct {
 	args []string
 	// process is the running process, or nil. The node's mu guards it.
 	process *apitest.Process
+	// isEarlierNext is set if the next process is of the earlier release. The node's mu guards it.
+	isEarlierNext bool
 }
 
 // String returns the name of the program's pod.
@@ -37,7 +39,12 @@ func (p *program) start() error {
 	if p.process != nil || n.life.Err() != nil {
 		return nil
 	}
-	process, err := apitest.Run(n.dir, p.path, append([]string{
+	path, started := p.path, p.role+"s started"
+	if dir := n.world.options.earlier; dir != "" && p.isEarlierNext {
+		path, started = filepath.Join(dir, filepath.Base(p.path)), p.role+"s of the earlier release started"
+	}
+	p.isEarlierNext = !p.isEarlierNext
+	process, err := apitest.Run(n.dir, path, append([]string{
 		"--node-name=" + n.name, "--namespace=" + systemNamespace, "--pod-name=" + p.String(),
 		"--config=" + n.world.path("conf.yml"), "--kubeconfig=" + n.kubeconfig(), "--http-address=127.0.0.1:0",
 	}, p.args...)...)
@@ -45,7 +52,7 @@ func (p *program) start() error {
 		return err
 	}
 	p.process = process
-	n.world.tally.add(p.role + "s started")
+	n.world.tally.add(started)
 	n.world.going.Go(func() { p.watch(process) })
 	return nil
 }

@@ -119,6 +119,9 @@ func (w *world) createNodes(ctx context.Context) error {
 	var starting errgroup.Group
 	for i := range nodeCount {
 		n := newNode(w, fmt.Sprintf("node-%d", i), i < controllerCount)
+		for _, p := range n.programs {
+			p.isEarlierNext = i%2 == 1
+		}
 		w.nodes = append(w.nodes, n)
 		starting.Go(func() error { return n.begin(ctx) })
 	}
