@@ -90,10 +90,11 @@
 // [Cluster].Roomy lists blocks with free addresses and may answer from a stale
 // cache: it says where to look, and the read says what is there.
 //
-// A pin counts only together with an endpoint that names its address, and an endpoint only with its
-// pin. There is one exception: a lessee whose own journal says that an earlier pod
-// of the identity had the address needs only pin and lease, and does not read the
-// endpoint.
+// A pin keeps an address from other pods, and the endpoint says which pins of a name are its addresses. It is the only
+// object of that name, so only its guarded write can decide between two placements (model/README.md). An address is given up
+// by writing the endpoint without it. A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
+// collector or lessee write it again. An endpoint counts only with its pin. A lessee whose own journal says that an
+// earlier pod of the identity had the address needs only pin and lease, and does not read the endpoint.
 //
 // A pin is removed in two updates: the first marks it, the second removes it. An
 // agent that needs the pin in between takes the mark off by an update of its own,
@@ -454,7 +455,7 @@
 //     again that their journals have, each as soon as its watch reports the deletion. A
 //     claim of another node may come first. If an endpoint is deleted, by hand or with an owner that is
 //     created again before the collector has run, its identity loses its address
-//     if the pod moves, or the journal is lost, before the endpoint is written
+//     if its next pod starts elsewhere, or without the journal, before the endpoint is written
 //     again. An address that is kept for a pod that neither exists nor is wanted is given up
 //     in this way. If the pod runs without an address of Holdfast, an earlier lessee may write the
 //     endpoint again, and its addresses stay for up to two hours. If an earlier Node object of

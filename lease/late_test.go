@@ -144,6 +144,7 @@ func TestRetainedAddressOfAnUnknownPoolComesBack(t *testing.T) {
 		if _, err := a.ReleasePod(web.uid); err != nil {
 			w.Fatal(err)
 		}
+		w.pass(2 * time.Minute)
 		a.tidy()
 		w.pass(coolDown)
 		a.tidy()

@@ -10,8 +10,7 @@ import (
 )
 
 // unfinishedPinGracePeriod is how long a half-pinned address is kept for the pod's next attempt after its sandbox
-// was deleted. A pin whose SpiderEndpoint is missing is kept equally long, because the agent on the pod's
-// node may recreate the SpiderEndpoint.
+// was deleted.
 const unfinishedPinGracePeriod = time.Minute
 
 // Tidy reconciles the journal with the clock and with the changes of other nodes. It frees addresses that
@@ -313,12 +312,13 @@ func (l *Lessee) changeEntryUnlessReassigned(e *Entry, f func()) {
 }
 
 // isNamedByEndpoint reports whether the pod's SpiderEndpoint lists the entry's address. If the entry lacks
-// the pool, gateway and routes ([Entry.Detail]), they are copied from there. If the SpiderEndpoint is
-// missing, the result comes from [Lessee.podMayRunElsewhere].
+// the pool, gateway and routes ([Entry.Detail]), they are copied from there. A missing SpiderEndpoint
+// gives up no address that a pod may have had, unless the caller has found no pool with which to write it again.
 func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
-		return l.podMayRunElsewhere(ctx, e)
+		mayBeWrittenAgain := e.PoolKnown() || l.now().Sub(e.Since) <= unfinishedPinGracePeriod
+		return e.State != Placing && mayBeWrittenAgain, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
@@ -332,25 +332,6 @@ func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) 
 		}
 	}
 	return false, nil
-}
-
-// podMayRunElsewhere reports whether a pod on another node may have the address although there is no
-// SpiderEndpoint. That happens if the SpiderEndpoint was deleted by hand, and the lease came here after the
-// pod had confirmed the address. The agent of that node recreates the SpiderEndpoint within
-// unfinishedPinGracePeriod. The result is false for an address in state Placing, because no pod has ever received
-// it.
-func (l *Lessee) podMayRunElsewhere(ctx context.Context, e *Entry) (bool, error) {
-	if e.State == Placing || l.now().Sub(e.Since) > unfinishedPinGracePeriod {
-		return false, nil
-	}
-	at, err := l.cluster.PodAt(ctx, e.Namespace, e.PodName())
-	if errors.Is(err, ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("look %s/%s up: %w", e.Namespace, e.PodName(), err)
-	}
-	return at.Node != "" && at.Node != l.node.Name && !at.Finished, nil
 }
 
 // withdrawPin removes the pin of an address that this node leases and no SpiderEndpoint lists. The first

@@ -20,7 +20,8 @@
  * These switches exist besides the numbers below. LAG lets the cached block lag behind. PREPARE prepares an
  * ADD when the pod is bound. WRITER refreshes endpoints after ADD. AHEAD places a first address when the pod
  * is bound. FENCE takes node 0 out of service for a while. RESTORE restores etcd from a snapshot
- * (restore.pml). A switch that begins with BUG_ plants a bug.
+ * (restore.pml). ERASE lets a user delete the endpoint once. BY_PINS is a protocol that was not built (README.md).
+ * A switch that begins with BUG_ plants a bug.
  */
 #ifndef NODES
 #define NODES 2
@@ -108,7 +109,7 @@ mtype = { Ok, Refused, Failed };				/* These are the results of a change. */
 mtype = { Begin, ReadBlock, Put, Lives, Confirm, Unmarking, ByPointer, Follow, Lives2, Lives3, Take,
 	New, Claiming, Claimed, Again, Pinning, Point, Pointing, Journal, Answer,
 	Finishing, Settle, Named, Marking, Unpinning,
-	PodThere, Wanted, Pointer, Judge, Gone, Bound };	/* These are the steps of a call; 0 means no call. */
+	PodThere, Wanted, Pointer, Judge, Gone, Bound, List };	/* These are the steps of a call; 0 means no call. */
 
 typedef Call { mtype pc; unsigned uid : 3, cont : 2, addr : 3; bool fresh, via };
 typedef Node {
@@ -187,6 +188,11 @@ Orphan orphan[PODS];
 #define assertNoOrphan(x, y)	skip
 #endif
 
+#ifdef ERASE
+bool erased;
+#endif
+#define foundByList(n, a)	has(pins, a)
+
 /* ---- promises ---- */
 #define owned(a)	(has(pins, a) && epAddr == (a))
 /*
@@ -240,6 +246,9 @@ inline blockMoved() {
 	for (i : 0 .. LOSSES - 1) {
 		if :: late[i].what == BlockPut -> clearLate(i) :: else fi
 	}
+#endif
+#ifdef ERASE
+	assert(home == None || has(pins, home));	/* The home keeps its pin. */
 #endif
 	promises()
 }
@@ -616,6 +625,13 @@ proctype Place(byte n) {
 	:: d_step { C.pc == ByPointer ->
 		if :: node[n].pUID != C.uid -> readPointer(n) :: else fi;
 		C.addr = node[n].pAddr;
+#ifdef BY_PINS
+		C.pc = (C.addr == None || !has(pins, C.addr) -> List : Follow) }
+	:: atomic { C.pc == List ->
+		choose(C.addr, foundByList, n);
+#elif defined(ERASE) && !defined(BUG_NO_EXCEPTION)
+		if :: erased && C.addr == None -> home = None :: else fi;	/* This is the exception to promise 2. */
+#endif
 		C.pc = (C.addr == None -> New : Follow) }
 	:: d_step { C.pc == Follow && seesElsewhere ->
 		C.fresh = node[n].vfresh; C.pc = Lives2 }
@@ -840,6 +856,14 @@ proctype Sync(byte n) {
 #define yielding(n)	(node[n].st[0] == Yielding || node[n].st[1] == Yielding)
 #define unchanged(n, a)	(!has(node[n].busy, a) && (node[n].st[a] == 0 || sticky(n, a)))
 
+#ifdef BY_PINS
+#define staysPinned(n, a)	(epAddr == a || node[n].st[a] != Placing)
+#elif defined(ERASE)
+#define staysPinned(n, a)	(epAddr == a || (epAddr == None && node[n].st[a] != Placing))
+#else
+#define staysPinned(n, a)	(epAddr == a)
+#endif
+
 proctype Upkeep(byte n; byte a) {
 	do
 	:: d_step { node[n].st[a] == Cooling && !has(node[n].busy, a) -> drop(n, a) }
@@ -891,7 +915,7 @@ proctype Upkeep(byte n; byte a) {
 		fi }
 	:: d_step { U.pc == Named && U.addr == a ->
 		if
-		:: epAddr == a && !isAhead(n, a) ->
+		:: staysPinned(n, a) && !isAhead(n, a) ->
 			if :: unchanged(n, a) -> node[n].st[a] = Retained :: else fi;
 			over(n, Keeper)
 		:: else ->
@@ -990,16 +1014,30 @@ inline rest(x) {
  */
 #define leasedFar(a)	(pod[0].uid != 0 && lessee[a] != pod[0].node + 1)
 
+/*
+ * A missing endpoint releases the address of a virtual machine or an operator's pod, and not that of a StatefulSet's pod. The
+ * scopes without ERASE check the first rule, which removes more pins.
+ */
+#if !defined(ERASE) || defined(BUG_ABSENCE_GIVES_UP)
+#define notGivenUp(a)	(G.addr == a)
+#else
+#define notGivenUp(a)	(G.addr == a || G.addr == None)
+#endif
+
 /* judge sets G.out to the pins that are to be released. */
 inline judge(x) {
 	G.out = 0;
 	for (i : 0 .. ADDRS - 1) {
 		if
 		:: !has(G.p, i)
+#ifdef BY_PINS
+		:: has(G.p, i) && G.uid == 0 && !G.wanted -> G.out = G.out | set(i)
+#else
 		:: has(G.p, i) && G.wanted && G.uid != 0 && G.addr != None && G.addr != i && elsewhere -> G.out = G.out | set(i)
 		:: has(G.p, i) && G.wanted && has(G.far, i) && G.addr != i && G.addr != None -> G.out = G.out | set(i)
 		:: has(G.p, i) && G.wanted && has(G.bare, i) && G.addr != i -> G.out = G.out | set(i)
-		:: has(G.p, i) && G.uid == 0 && !(G.wanted && G.addr == i) -> G.out = G.out | set(i)
+		:: has(G.p, i) && G.uid == 0 && !(G.wanted && notGivenUp(i)) -> G.out = G.out | set(i)
+#endif
 		:: else
 		fi
 	}
@@ -1183,6 +1221,11 @@ proctype Scale() {
 		scales++; wanted = !wanted;
 		printf("      the StatefulSet is scaled to %d\n", wanted);
 		home = (wanted && pod[0].live -> pod[0].addr : None) }
+#ifdef ERASE
+	:: d_step { !erased && epAddr != None ->
+		printf("      a user deletes the endpoint\n");
+		erased = 1; epAddr = None; epUID = 0; pointerMoved() }
+#endif
 	od
 }
 

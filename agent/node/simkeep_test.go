@@ -126,6 +126,21 @@ func TestKeeping(t *testing.T) {
 			h.finishCoolDowns()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
 		}},
+		"AbsentPodKeepsItsAddressWithoutEndpointAndJournal": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			had := p.addresses()[0]
+			h.removePod(p)
+			h.stopController(h.controllers[0])
+			h.pause(simControllerDelay)
+			h.api.Remove("spiderendpoints", p.endpoint())
+			h.loseJournal(p.node)
+			h.startController(h.controllers[0])
+			h.finishCoolDowns()
+			p = h.createWeb(inStorage)
+			h.runOn("b", p)
+			h.expect(p.uses(had), "the pod has its address")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)

@@ -51,6 +51,8 @@ func Decide(pin lease.Pin, lessee string, f Facts) Verdict {
 		return Released
 	case f.Pod == nil && listed && f.Set != nil && f.Set.Retention.KeepsRemovedPodAddresses(f.Endpoint.RetainedAfter):
 		return Retained
+	case wanted && f.Endpoint == nil && f.Set != nil && lessee != "":
+		return Wanted // A missing endpoint gives nothing up, and the lessee writes it again.
 	case f.Pod == nil, f.isGivenUp(pin):
 		return Released
 	case !wanted:

@@ -33,7 +33,7 @@ func (w *Writer) EnqueueOutdated() {
 	for _, e := range w.Lessee.Entries() {
 		pod := e.Namespace + "/" + e.Owner.PodUID
 		journal[pod] = append(journal[pod], e)
-		if e.State != lease.Retained || !e.Sticky || !e.PoolKnown() {
+		if e.State != lease.Retained || !e.Sticky {
 			continue
 		}
 		if _, known := w.View.get(types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}); !known {
@@ -193,12 +193,15 @@ func (w *Writer) hasReleasedAddresses(pod *corev1.Pod, e *lease.Endpoint) bool {
 
 // restoreEndpointOfRetainedAddresses recreates a missing SpiderEndpoint from the addresses that this node
 // retains for the next pod with that name. Without the object, that pod would not find its addresses from
-// another node, and the garbage collector would remove the pins. Only addresses that are still pinned are
+// another node. Only addresses that are still pinned are
 // written. If a pin is removed right after that check, the SpiderEndpoint has no effect, and is
 // garbage-collected too.
 func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespace, name string) error {
 	next := lease.Endpoint{Namespace: namespace, Pod: name, Node: w.Node.Name, Sticky: true}
 	retained := w.entriesOfRetainedAddresses(namespace, name)
+	if len(retained) == 0 {
+		retained = w.entriesKnownOnlyByPins(namespace, name)
+	}
 	if len(retained) == 0 {
 		return nil
 	}
@@ -260,6 +263,23 @@ func (w *Writer) entriesOfRetainedAddresses(namespace, name string) []lease.Entr
 	return w.Lessee.Where(func(e *lease.Entry) bool {
 		return e.State == lease.Retained && e.Sticky && e.Namespace == namespace && e.Pod == name && e.PoolKnown()
 	})
+}
+
+// entriesKnownOnlyByPins returns the retained addresses of a name after the loss of the journal, with the settings of their
+// pools. Of two pins for one interface and IP version, nothing tells which is the newer one, and the first counts.
+func (w *Writer) entriesKnownOnlyByPins(namespace, name string) (entries []lease.Entry) {
+	for _, e := range w.journalEntriesByName(namespace, name) {
+		isRival := func(o lease.Entry) bool {
+			return o.Owner.Interface == e.Owner.Interface && o.Addr.Is4() == e.Addr.Is4()
+		}
+		if e.State != lease.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(entries, isRival) {
+			continue
+		}
+		if e.Detail = w.DetailOf(e.Addr); e.PoolKnown() {
+			entries = append(entries, e)
+		}
+	}
+	return entries
 }
 
 // errPinBeingReleased means that a pin is marked for release. The pin will soon be removed or unmarked.

@@ -171,6 +171,9 @@ func (r *reconciler) addEventHandlers() error {
 		},
 		func(was *holder.Endpoint) {
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, was, 0)
+			if f := r.cachedFacts(identity.OfEndpoint(&was.Record, "")); was.Record.Sticky && f.IsWanted(was.Name) {
+				r.queue.Add(cleanupTask{deletedEndpoint: was}) // The next pod may start at any moment.
+			}
 			if was.Err == nil {
 				// The endpoint may have been deleted together with its pod. The delay lets the pod's deletion
 				// finish.
