@@ -345,6 +345,7 @@
 // # What ADD costs
 //
 //	free address here, no identity       0 reads, 0 writes
+//	  a bare pod that could be adopted   1 read, for at most a second
 //	same pod UID again                   0 reads, 0 writes
 //	identity's address retained here     1 read, by Prepare ahead of ADD
 //	identity moved                       3 reads, 1 write, by Prepare ahead of ADD

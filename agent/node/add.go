@@ -43,6 +43,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		if pod, err = a.getPodAllowedNewAddresses(ctx, q, pod); err != nil {
 			return nil, err
 		}
+		pod.Identity = a.identityByKeptName(ctx, pod)
 		x, err := a.newAddition(ctx, q, r, pod)
 		if err != nil {
 			return nil, err

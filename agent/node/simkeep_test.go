@@ -141,6 +141,16 @@ func TestKeeping(t *testing.T) {
 			h.runOn("b", p)
 			h.expect(p.uses(had), "the pod has its address")
 		}},
+		"PodThatAStatefulSetCouldAdoptGetsTheAddressOfItsName": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			had := p.addresses()[0]
+			p = h.deletePod(p)
+			h.orphanPods(p.set)
+			h.update(p, func(pod *corev1.Pod) { pod.Labels = map[string]string{"app": "web"} })
+			h.runOn("b", p)
+			h.expect(p.uses(had), "the pod has its address")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)

@@ -1,0 +1,28 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// keptNameTimeout is how long a pod without an owner waits to learn whether its name keeps addresses. It may be a
+// stateless pod, and these start while the API server is down.
+const keptNameTimeout = time.Second
+
+// identityByKeptName returns the identity of a pod. A pod that a StatefulSet could adopt, and whose object does not say
+// that it was one's, keeps addresses if its name does already. No other pod costs a request.
+func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) identity.Identity {
+	id, rules := pod.Identity, a.config.Identities()
+	if id.Sticky || !rules.StatefulSets || !identity.IsAdoptable(pod.Object) || rules.DeclinesKeptAddresses(pod.Object) {
+		return id
+	}
+	ctx, cancel := context.WithTimeout(ctx, keptNameTimeout)
+	defer cancel()
+	if e, err := a.endpointView.Endpoint(ctx, pod.Object.Namespace, id.Name); err == nil && len(e.Addresses) > 0 && !identity.IsMachineEndpoint(&e) {
+		id.Sticky, id.EndsWith = e.Sticky, e.EndsWith
+	}
+	return id
+}
