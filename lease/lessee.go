@@ -168,7 +168,7 @@ type Request struct {
 	// are kept.
 	Renew func(addr netip.Addr, stored json.RawMessage) json.RawMessage
 	// Fits reports whether this node can use an address from the SpiderEndpoint of a StatefulSet's pod. It is
-	// called only if the pod comes from another node. If Fits returns false, the pod gives the address up and
+	// called only if the pod may come from another node. If Fits returns false, the pod gives the address up and
 	// gets another one. If Fits is nil, every address is kept.
 	Fits func(addr netip.Addr, stored json.RawMessage) bool
 	// Match reports how well an already pinned address suits the requested interface (match.go). It must not

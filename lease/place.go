@@ -309,7 +309,9 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 	})
 	l.mu.Unlock()
 	for _, a := range offered {
-		if r.Fits != nil && l.wasUsedOnOtherNode(&ep, r, &a) && !r.Fits(a.Addr, a.Detail) {
+		if lost, err := l.isLostByMove(ctx, &ep, r, &a); err != nil {
+			return Entry{}, false, err
+		} else if lost {
 			continue
 		}
 		// This check comes before the block is read. The search for a pool's used addresses writes its pins
@@ -329,17 +331,22 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 	return Entry{}, false, nil
 }
 
-// wasUsedOnOtherNode reports whether an address of the endpoint was last used on another node. The endpoint's
-// Node alone does not show that: after the ADD for the pod's first interface, the endpoint names this node
-// but still lists the old addresses of the other interfaces. It stays so after a pod that was refused here.
-func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, a *EndpointAddress) bool {
-	mayListOldAddress := ep.PodUID == r.Owner.PodUID || r.mustKeep(a) != nil
+// isLostByMove reports whether an address of the endpoint was last used on another node, and does not work on this one.
+// The endpoint's Node alone does not show that: after the ADD for a pod's first interface, the endpoint names this node
+// but still lists the old addresses of the other interfaces. It stays so if that pod never starts.
+func (l *Lessee) isLostByMove(ctx context.Context, ep *Endpoint, r *Request, a *EndpointAddress) (bool, error) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if ep.Node != l.node.Name {
-		return true
+	isFromHere := ep.Node == l.node.Name && l.isLeasedToThisNode(a.Addr)
+	l.mu.Unlock()
+	if r.Fits == nil || isFromHere || r.Fits(a.Addr, a.Detail) {
+		return false, nil
 	}
-	return mayListOldAddress && !l.isLeasedToThisNode(a.Addr)
+	if ep.Node != l.node.Name || ep.PodUID == r.Owner.PodUID || r.mustKeep(a) != nil {
+		return true, nil
+	}
+	b, err := l.readBlock(ctx, BlockOf(a.Addr))
+	lessee, leased := b.LesseeOf(a.Addr)
+	return leased && lessee.Name != l.node.Name, err
 }
 
 // fetchEndpoint returns the pod's SpiderEndpoint from the cache, or else reads it from the cluster and caches

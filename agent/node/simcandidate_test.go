@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -55,6 +56,37 @@ func TestScenarioOfCandidates(t *testing.T) {
 			p = h.deletePod(p)
 			h.runOn("a", p)
 			h.expect(p.uses(had), "the next pod has the address")
+		}},
+		"PodThatNeverStartsBringsNoAddressIntoAnotherRack": {plays: simFeatures{racks: true}, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage(), "net1": simRacks()})
+			h.runOn("a", p)
+			h.forgetHome(p.name)
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("b"))
+			h.lookAfter(p)
+			h.drain()
+			h.agents()
+			p = h.deletePod(p)
+			h.update(p, func(pod *corev1.Pod) { delete(pod.Annotations, selection.NodeAffinityAnnotation) })
+			h.runOn("b", p)
+			h.expect(rackOf(p.sandbox.addrs["net1"][0]) == "rack-b", "the pod has an address of its rack")
+		}},
+		"PodThatNeverStartedDoesNotListTheAddressThatItWaitsFor": {script: func(h *sim) {
+			first := &simPod{name: "first", v4: true, interfaces: []string{simFirst, "net1"}, networks: inNet(true), static: []netip.Addr{simStatic(3)}}
+			second := &simPod{name: "second", v4: true, interfaces: []string{simFirst}, networks: inNet(false), static: first.static}
+			h.create(first)
+			h.create(second)
+			h.bind(first, h.nodeNamed("a"))
+			h.lookAfter(first)
+			h.drain()
+			h.agents()
+			h.loseAddressesUnrecorded(first)
+			h.bind(second, h.nodeNamed("b"))
+			for _, p := range []*simPod{second, first} {
+				h.lookAfter(p)
+				h.drain()
+			}
+			h.expect(second.uses(simStatic(3)), "the second pod has the address")
 		}},
 		"ExportGivesNoPodTheAddressOfANode": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
 			h.keepOut(h.nodeNamed("b"), wanted)

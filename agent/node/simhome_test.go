@@ -216,9 +216,13 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	return ifname, !switches || p.networks[ifname].pool4 == poolsOf(home.addr)
 }
 
-// hasAnother reports whether a journal still has a second address of the identity in the network of a home.
+// hasAnother reports whether a journal or the endpoint still has a second address of the identity in the network of a home.
 func (h *sim) hasAnother(p *simPod, home simHome) bool {
-	return slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	isSecond := func(a lease.EndpointAddress) bool {
+		return h.recordOf(p, a.Addr).Network == home.network.name && a.Addr != home.addr && a.Addr.Is4() == home.addr.Is4()
+	}
+	return slices.ContainsFunc(e.Addresses, isSecond) || slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
 			return e.Sticky && e.Pod == p.identity() && e.Network == home.network.name && e.Addr != home.addr && e.Addr.Is4() == home.addr.Is4()
 		})

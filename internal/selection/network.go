@@ -84,8 +84,11 @@ func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 // as static addresses in the runtime's request.
 func (p *Pod) AddressesInCNIArgs(ifname string) []string {
 	for _, n := range p.secondaryNetworks.value {
+		if n.Interface != ifname || n.CNIArgs == nil {
+			continue
+		}
 		var args struct{ IPs []string }
-		if n.Interface == ifname && bounded.JSON(n.CNIArgs, &args) == nil {
+		if bounded.JSON(n.CNIArgs, &args) == nil {
 			return args.IPs
 		}
 	}
