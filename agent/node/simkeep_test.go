@@ -22,9 +22,6 @@ func (h *sim) optOut(s *simSet, ordinal int32) *simPod {
 	h.forgetHome(p.name)
 	h.forgetRequests(p.name)
 	h.create(p)
-	h.update(p, func(pod *corev1.Pod) {
-		pod.OwnerReferences, pod.Annotations[identity.KeepAnnotation] = (&simPod{set: s}).owners(), "false"
-	})
 	return p
 }
 

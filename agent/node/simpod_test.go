@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
@@ -168,6 +169,9 @@ func (h *sim) create(p *simPod) {
 	switch {
 	case p.set != nil:
 		pod.OwnerReferences = p.owners()
+	case p.optedOut:
+		s, _ := h.setOf(p.name)
+		pod.OwnerReferences, pod.Annotations[identity.KeepAnnotation] = (&simPod{set: s}).owners(), "false"
 	case p.machine != nil:
 		pod.Annotations = p.networks.annotations(p.machine.claim)
 		asLauncher(pod, p.machine.name, p.target)

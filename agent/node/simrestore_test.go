@@ -169,7 +169,7 @@ func (h *sim) restorePods() {
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
 		for _, s := range h.sets {
-			if len(pod.OwnerReferences) > 0 && pod.OwnerReferences[0].Name == s.name && !p.hostile() {
+			if len(pod.OwnerReferences) > 0 && pod.OwnerReferences[0].Name == s.name && !p.hostile() && !p.optedOut {
 				p.set = s
 			}
 		}
