@@ -266,5 +266,25 @@ func (l *Lessee) replaceEndpointAddresses(r *Request, old []EndpointAddress, pic
 			next = Park(next, a)
 		}
 	}
-	return next, len(displaced) > 0
+	return l.withAddrsOfOtherInterfaces(r, next), len(displaced) > 0
+}
+
+// withAddrsOfOtherInterfaces adds the pinned addresses that the pod has got for other interfaces, and that a list lacks.
+// An endpoint that names the pod without them would give them up. The caller holds l.mu.
+func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress) []EndpointAddress {
+	var missing []Entry
+	for addr, e := range l.entries {
+		if e.Sticky && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isOnOtherInterface(r, addr) && !(&Endpoint{Addresses: list}).Has(addr) {
+			missing = append(missing, e)
+		}
+	}
+	slices.SortFunc(missing, compareByAddr)
+	for _, e := range missing {
+		if a := (EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}); slices.ContainsFunc(list, a.SamePlace) {
+			list = Park(list, a)
+		} else {
+			list = append(list, a)
+		}
+	}
+	return list
 }

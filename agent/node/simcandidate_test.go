@@ -88,6 +88,17 @@ func TestScenarioOfCandidates(t *testing.T) {
 			}
 			h.expect(second.uses(simStatic(3)), "the second pod has the address")
 		}},
+		"EndpointThatIsDeletedBetweenTwoInterfacesComesBackWithBoth": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage(), "net1": simNet()})
+			h.bind(p, h.nodeNamed("a"))
+			for range p.interfaces {
+				h.lookAfter(p)
+				h.drain()
+				h.giveUpAwaited()
+			}
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.Has(wanted), "the endpoint has the first address")
+		}},
 		"ExportGivesNoPodTheAddressOfANode": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
 			h.keepOut(h.nodeNamed("b"), wanted)
 			h.expect(h.pinAt(wanted).Holder().Kind == lease.HolderNode, "the node has its address")

@@ -194,7 +194,7 @@ func (h *sim) create(p *simPod) {
 	}
 	misses := h.faults[simWebhookMissed]
 	p.uid = string(h.apply("pods", pod).GetUID())
-	p.isPlaced = h.faults[simWebhookMissed] == misses
+	p.isPlaced = h.faults[simWebhookMissed] == misses && !h.isRecovering() // After a restore, the endpoint may be missing.
 	h.pods[p.name], h.every[p.uid] = p, p
 	h.logf("pod %s is created, uid %s, with %s and the annotations %v", p.name, p.uid, p.interfaces, pod.Annotations)
 	if p.sticky() || p.restored {
