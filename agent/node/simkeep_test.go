@@ -4,11 +4,13 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // optOut creates the next pod of a StatefulSet with holdfast.dev/keep-address: "false".
@@ -147,6 +149,16 @@ func TestKeeping(t *testing.T) {
 			h.update(p, func(pod *corev1.Pod) { pod.Labels = map[string]string{"app": "web"} })
 			h.runOn("b", p)
 			h.expect(p.uses(had), "the pod has its address")
+		}},
+		"EndpointLosesAnAddressWhosePinWentWithItsBlock": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			h.removePod(p)
+			h.loseJournal(p.node)
+			h.api.Remove("ipblocks", lease.Name(lease.BlockOf(addr)))
+			h.waiveHomes(homeLostWithItsBlock, ofIdentity(p.name))
+			h.pause(6 * time.Minute)
+			h.expect(len(h.storedEndpoints()) == 0, "the endpoint is gone")
 		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())

@@ -49,6 +49,9 @@ const (
 	// unneeded. The wait is needed because an agent pins a new address shortly before it writes the pod's
 	// SpiderEndpoint.
 	unneededAddressCheckDelay = 3 * time.Second
+	// deletedBlockCheckDelay is how long the agents get to write the pins of a deleted block again, before the
+	// endpoints lose these addresses.
+	deletedBlockCheckDelay = 5 * time.Minute
 	// statusChangeBatchDelay is how long a StatefulSet's status changes are collected before the blocks with
 	// its pods' addresses are read.
 	statusChangeBatchDelay = time.Second
@@ -135,7 +138,11 @@ func (r *reconciler) addEventHandlers() error {
 				r.enqueueIfOwnerUnwatched(is, "")
 			}
 		},
-		func(*ipblock.Object) {})
+		func(was *ipblock.Object) {
+			for _, p := range was.Block.Pins {
+				r.queue.AddAfter(cleanupTask{namespace: p.Identity.Namespace, pod: p.Identity.Pod}, deletedBlockCheckDelay)
+			}
+		})
 	if err != nil {
 		return err
 	}
