@@ -46,8 +46,9 @@ type Controller struct {
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
-	// affinityReader returns the reader that the webhook runs, and shares with the leader.
-	affinityReader func() *admission.AffinityReader
+	// affinity is created by the first call of [Controller.affinityReader].
+	affinity     *admission.AffinityReader
+	affinityOnce sync.Once
 	// timing configures the leader election.
 	timing electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
@@ -73,12 +74,16 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
 	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
 	d.Metrics.MustRegister(clusterMetrics)
-	controller := &Controller{
+	return &Controller{
 		Daemon: d, options: o, config: c, metrics: clusterMetrics,
 		timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute, pinCheckPeriod: pins.DefaultCheckPeriod,
 	}
-	controller.affinityReader = sync.OnceValue(controller.newAffinityReader)
-	return controller
+}
+
+// affinityReader returns the reader that the webhook runs, and shares with the leader.
+func (c *Controller) affinityReader() *admission.AffinityReader {
+	c.affinityOnce.Do(func() { c.affinity = c.newAffinityReader() })
+	return c.affinity
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.
