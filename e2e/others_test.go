@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -185,6 +186,10 @@ func clean(t *testing.T, objects string) string {
 	if err := json.Unmarshal([]byte(objects), &list); err != nil {
 		t.Fatal(err)
 	}
+	list.Items = slices.DeleteFunc(list.Items, func(o map[string]any) bool {
+		namespace, _ := o["metadata"].(map[string]any)["namespace"].(string)
+		return strings.HasPrefix(namespace, "e2e-") // The namespace of an earlier scenario is about to go.
+	})
 	for _, o := range list.Items {
 		delete(o, "status")
 		meta := o["metadata"].(map[string]any)
