@@ -124,6 +124,7 @@ func (h *sim) giveUpAwaited() {
 			h.logf("endpoint %s is given up", e.Pod)
 			h.api.Remove("spiderendpoints", e.Namespace+"/"+e.Pod)
 			h.forgetHome(e.Pod)
+			h.forgetPromises(e.Pod)
 			h.forgetRequests(e.Pod)
 		}
 	}
