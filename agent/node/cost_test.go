@@ -12,6 +12,9 @@ import (
 
 // make counts runs this test. The watches of the agent allocate too, so the cheapest of several ADDs counts.
 func TestAddStaysWithinItsAllocations(t *testing.T) {
+	if detectsRaces {
+		t.Skip("the race detector adds allocations, and empties sync.Pools at random: make test runs this test without it")
+	}
 	const maxObjects, maxBytes = 170, 16 << 10
 	s := serverAlone(t)
 	a := s.readyAgent(t, "allocates")
