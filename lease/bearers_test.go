@@ -167,6 +167,18 @@ func TestLesseeLeavesThePinOfAMachineThatAnotherPodStillUses(t *testing.T) {
 		if _, err := b.Acquire(w.Context(), r); err != nil {
 			t.Fatal(err)
 		}
+		ep, err := w.cluster.Endpoint(w.Context(), namespace, "vm")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ep.Addresses = slices.DeleteFunc(ep.Addresses, func(listed lease.EndpointAddress) bool { return listed.Addr == source.addrs[0] })
+		if _, err := w.cluster.PutEndpoint(w.Context(), ep); err != nil {
+			t.Fatal(err)
+		}
+		w.pass(2 * time.Minute)
+		b.tidy()
+		w.wantBearers(source.addrs[0], true, source, target)
+
 		w.deleteEndpoint("vm")
 		w.pass(2 * time.Minute)
 		b.tidy()
