@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 	utilrand "k8s.io/apimachinery/pkg/util/rand"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/klog/v2"
@@ -258,6 +259,9 @@ const (
 	simFailures      = 5
 	// simSeedsPerProcess bounds what a process keeps of the runs that have ended.
 	simSeedsPerProcess = 20
+	// simMemoryDirectory takes the files that controllers replace at each poll of their Lease. On a disk, that is a
+	// quarter of a run's time.
+	simMemoryDirectory = "/dev/shm"
 )
 
 func simShare(t *testing.T) (first, of uint64, ok bool) {
@@ -319,6 +323,9 @@ func simWorker(ctx context.Context, first, of, end uint64, figures chan<- simFig
 func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures) (played uint64, err error) {
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v", "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d/%d", simShareVariable, first, of))
+	if unix.Access(simMemoryDirectory, unix.W_OK) == nil {
+		cmd.Env = append(cmd.Env, "TMPDIR="+simMemoryDirectory)
+	}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return 0, err

@@ -61,7 +61,9 @@ type Daemon struct {
 // Run calls work again with a new Daemon, so that no state from before the restore survives.
 func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work func(context.Context, *Daemon) error) error {
 	queues := metrics.NewWorkQueues()
-	workqueue.SetProvider(queues)
+	if o.HTTPAddress != "" || o.MetricsAddress != "" { // Each measured queue wakes twice a second.
+		workqueue.SetProvider(queues)
+	}
 	for {
 		d := &Daemon{Options: o, Log: log, Now: time.Now, Metrics: metrics.New(o.Version, queues)}
 		if guard := panics.GuardOf(ctx); guard != nil {
