@@ -213,7 +213,7 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 	case pinned && pin.Identity != pod:
 		return false
 	case leasedElsewhere || !unused:
-		b.Hold(addr, pod)
+		b.Grant(PinRequest{Addr: addr, Holder: pod.Holder(), Rank: RankWanted})
 		return false
 	case pinned:
 		return b.TakeOver(node, addr, pod) == nil

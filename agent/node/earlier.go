@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -150,7 +149,7 @@ func (x *addition) chooseEarlierAddresses() error {
 		}
 	}
 	if r.Kind != "" && len(x.earlier) > 0 && len(x.static) == 0 {
-		r.HeldFor = survey.WaitingIdentity(identityOfRequest(r))
+		r.HeldFor = identityOfRequest(r).Waiting()
 	}
 	return nil
 }
@@ -206,7 +205,7 @@ func (a *Agent) explainIfTaken(ctx context.Context, r *lease.Request, addr netip
 	switch {
 	case isOwnPin && r.Sticky:
 		return "", nil
-	case pinned && pin.Identity != survey.WaitingIdentity(id):
+	case pinned && pin.Identity != id.Waiting():
 		return pin.Holder().String() + " has it", nil
 	case !leased:
 		return "", nil

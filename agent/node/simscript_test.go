@@ -3,12 +3,14 @@ package node
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 )
 
 // A scenario is a run that is written down, in a cluster without faults. The judge is the same as for a seed.
@@ -123,6 +125,13 @@ func (h *sim) renumberAll(p *simPod, into string) {
 		h.requestRenumbering(&e, a, into)
 	}
 	h.round()
+}
+
+// hasEvent reports whether a controller has recorded an event about the object of this name.
+func (h *sim) hasEvent(name, reason, text string) bool {
+	return slices.ContainsFunc(memapi.All[*corev1.Event](h.api, "events"), func(e *corev1.Event) bool {
+		return e.InvolvedObject.Name == name && e.Reason == reason && strings.Contains(e.Message, text)
+	})
 }
 
 func (h *sim) expect(holds bool, format string, args ...any) {

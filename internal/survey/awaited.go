@@ -27,11 +27,16 @@ func RequestsOfEndpoint(e *lease.Endpoint) (requests []Request) {
 		return nil
 	}
 	for _, a := range e.Addresses {
-		if id := identity.OfEndpoint(e, a.Interface); !a.Parked() && id.Validate() == nil && !slices.Contains(e.Refused, a.Addr) {
-			requests = append(requests, Request{Addr: a.Addr, Holder: id.Holder(), Rank: Wanted, OwnerKind: e.OwnerKind})
+		if r := RequestOfEndpoint(e, a.Interface, a.Addr); !a.Parked() && r.Holder.Identity().Validate() == nil && !slices.Contains(e.Refused, a.Addr) {
+			requests = append(requests, r)
 		}
 	}
 	return requests
+}
+
+// RequestOfEndpoint returns the request of an endpoint for one address.
+func RequestOfEndpoint(e *lease.Endpoint, ifname string, addr netip.Addr) Request {
+	return Request{lease.PinRequest{Addr: addr, Holder: identity.OfEndpoint(e, ifname).Holder(), Rank: lease.RankWanted}, e.OwnerKind}
 }
 
 // ErrNoPool means that a requested address is in no pool, or only in another application's. Its pool may still come.

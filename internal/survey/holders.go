@@ -6,7 +6,7 @@
 // holders, so that no node leases them (pin.go). If an endpoint lists an address for a StatefulSet's pod or a
 // virtual machine, the address is pinned to that identity, which keeps it from then on. Every other pin is
 // removed when its pod ends (package pins of the controller). An endpoint from an export or a backup gets
-// the addresses that no pod uses (awaited.go). [Request.Pin] writes all these pins, and those of IPAMClaims.
+// the addresses that no pod uses (awaited.go). [lease.Block.Grant] writes all these pins, and those of IPAMClaims.
 //
 // A survey sees only what the API server knows, so it does not find external hosts.
 package survey

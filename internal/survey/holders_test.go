@@ -176,7 +176,7 @@ func TestOnlyTheControllerReplacesThePinOfAWaitingPod(t *testing.T) {
 	holders := map[netip.Addr]holder.Evidence{want.Addr: {Addr: want.Addr, Holder: want.Holder()}}
 	for _, onNode := range []bool{true, false} {
 		b, err := lease.NewBlock(lease.BlockOf(want.Addr))
-		if err != nil || !b.Hold(want.Addr, WaitingIdentity(want.Identity)) {
+		if err != nil || !b.Hold(want.Addr, want.Identity.Waiting()) {
 			t.Fatal("the address cannot be pinned: ", err)
 		}
 		if changed, err := (&usedAddressPinner{holders: holders, onNode: onNode}).pinInBlock(&b, []netip.Addr{want.Addr}); changed == onNode || err != nil {

@@ -68,8 +68,8 @@ func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (chan
 		switch {
 		case leased && isLeftToLessee, p.isOwnIPAMClaim(&h, old.Holder()):
 		case !pinned || !p.onNode:
-			changed = r.Pin(b) || changed
-		case r.outranks(old.Holder()):
+			changed = b.Grant(r) || changed
+		case r.Outranks(old.Holder()):
 			err = fmt.Errorf("%s: %w", addr, errPinnedToOtherHolder)
 		}
 	}

@@ -21,7 +21,7 @@ func TestEndpointWithoutAPodOutranksAnIPAMClaimUnlessItIsOfAMachineBesideIt(t *t
 	} {
 		addr := netip.MustParseAddr("10.6.0.1")
 		b, _ := lease.NewBlock(lease.BlockOf(addr))
-		Request{Addr: addr, Holder: ipamclaim.PinHolder("shop", "vm.lan"), Rank: Wanted}.Pin(&b)
+		b.Grant(lease.PinRequest{Addr: addr, Holder: ipamclaim.PinHolder("shop", "vm.lan")})
 		c.by.Interface = "eth0"
 		pinner := usedAddressPinner{holders: map[netip.Addr]holder.Evidence{addr: {Addr: addr, Holder: c.by.Holder(), Node: "a", PodEnded: true}}}
 		if got, _ := pinner.pinInBlock(&b, []netip.Addr{addr}); got != c.want {

@@ -51,7 +51,7 @@ func pinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *surve
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		err = errors.Join(err, cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 			for _, want := range byBlock[prefix] {
-				if !isLeftToAgent(ctx, c, b, want) && want.Pin(b) {
+				if !isLeftToAgent(ctx, c, b, want) && b.Grant(want.PinRequest) {
 					changed = true
 				}
 			}
@@ -129,7 +129,7 @@ func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again
 			switch other := p.findCachedHolder(e, want, users); {
 			case other.Identity().Same(want.Holder.Identity()):
 				continue
-			case other.Kind == lease.HolderNone || other.Identity() == survey.WaitingIdentity(want.Holder.Identity()):
+			case other.Kind == lease.HolderNone || other.Identity() == want.Holder.Identity().Waiting():
 				free = append(free, want)
 			case other.Kind == lease.HolderIPAMClaim && other.Namespace == e.Namespace, other.Key() == want.Holder.Key():
 				// The address may be kept for this very pod in another way.

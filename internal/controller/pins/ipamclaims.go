@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
@@ -22,7 +23,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -46,6 +46,7 @@ type IPAMClaimPinner struct {
 
 	blocks watch.Informer[*ipblock.Object]
 	queue  reconcile.Queue[netip.Prefix]
+	events *reconcile.LastingEvents
 }
 
 // IPAMClaimIndexers returns the indexers that the informer of IPAMClaims needs.
@@ -57,7 +58,7 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 // [IPAMClaimPinner.Run] starts its informers.
 func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
-		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
+		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"), events: reconcile.NewLastingEvents(caches.Events),
 		IPAMClaims: reconcile.NewSlimCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, (*ipamclaim.IPAMClaim).Slim, IPAMClaimIndexers()),
 		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
@@ -154,8 +155,12 @@ func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (a
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
 	}
-	if d, err := h.diffPins(ctx, prefix, &cached); err != nil || len(d.missing)+len(d.gone)+len(d.forbidden) == 0 {
+	d, err := h.diffPins(ctx, prefix, &cached)
+	if err != nil {
 		return false, err
+	}
+	if h.events.Set(prefix.String(), d.refusals...); len(d.missing)+len(d.gone)+len(d.forbidden) == 0 {
+		return false, nil
 	}
 	return false, h.SyncBlockPins(ctx, prefix)
 }
@@ -191,7 +196,7 @@ func (h *IPAMClaimPinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix
 			unread = errors.Join(unread, err)
 		}
 		for _, p := range d.missing {
-			changed = survey.Request{Addr: p.Addr, Holder: p.Holder(), Rank: survey.Wanted}.Pin(b) || changed
+			changed = b.Grant(lease.PinRequest{Addr: p.Addr, Holder: p.Holder(), Rank: lease.RankWanted}) || changed
 		}
 		return changed
 	})
@@ -200,8 +205,26 @@ func (h *IPAMClaimPinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix
 
 // pinDiff lists how the pins of a block differ from the cached IPAMClaims. missing lists the pins to add.
 // gone lists the pins without a cached IPAMClaim. forbidden lists the pins in pools that the IPAMClaim's
-// namespace may not use.
-type pinDiff struct{ missing, gone, forbidden []lease.Pin }
+// namespace may not use. refusals has an event for each address that an IPAMClaim names in vain.
+type pinDiff struct {
+	missing, gone, forbidden []lease.Pin
+	refusals                 []reconcile.LastingEvent
+}
+
+func (d *pinDiff) refuse(c *ipamclaim.IPAMClaim, addr netip.Addr, reason string) {
+	about := corev1.ObjectReference{APIVersion: ipamclaim.GroupVersion().String(), Kind: "IPAMClaim", Namespace: c.Namespace, Name: c.Name, UID: c.UID}
+	d.refusals = append(d.refusals, reconcile.Warning(about, "AddressNotKept",
+		fmt.Sprintf("%s is not kept for this IPAMClaim, and its pod cannot start with it: %s. Name another address in status.ips, or none", addr, reason)))
+}
+
+// mayServe reports whether the holder of a pin may be a user of the IPAMClaim. Only a generated one names its user.
+func mayServe(c *ipamclaim.IPAMClaim, h lease.Holder) bool {
+	isUser := h.Namespace == c.Namespace && (h.OutlivesPod() || h.Kind == lease.HolderPod)
+	if owner := c.OwningMachine(); isUser && owner != nil && h.OutlivesPod() {
+		return h.Kind == lease.HolderMachine && h.Name == owner.Name
+	}
+	return isUser
+}
 
 func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
 	access := holder.NamespaceAccessChecker{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
@@ -213,18 +236,25 @@ func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *
 			pin, pinned := b.PinAt(addr)
 			// Other IPAMs use IPAMClaims too.
 			inPool := func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) }
-			pinnedToOther := pinned && pin.Identity != want.Identity
-			if !prefix.Contains(addr) || pinnedToOther || !slices.ContainsFunc(access.Pools, inPool) {
+			if !prefix.Contains(addr) || !slices.ContainsFunc(access.Pools, inPool) {
+				continue
+			}
+			isOwn := pin.Identity == want.Identity
+			if pinned && !isOwn && mayServe(ipamClaim, pin.Holder()) {
 				continue
 			}
 			open, err := access.NamespaceMayUse(ctx, ipamClaim.Namespace, addr)
 			switch {
 			case err != nil:
 				return pinDiff{}, err
-			case open && !pinned:
+			case !open:
+				if d.refuse(ipamClaim, addr, "its pool is closed to this namespace"); isOwn {
+					d.forbidden = append(d.forbidden, want)
+				}
+			case !pinned:
 				d.missing = append(d.missing, want)
-			case !open && pinned:
-				d.forbidden = append(d.forbidden, want)
+			case !isOwn:
+				d.refuse(ipamClaim, addr, pin.Holder().String()+" has it")
 			}
 		}
 	}

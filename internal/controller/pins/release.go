@@ -153,7 +153,7 @@ func ReleaseUnusedInBlock(ctx context.Context, c *cluster.Client, prefix netip.P
 			}
 			if err == nil && !has {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
-				if heir == nil || !survey.RequestOfEvidence(heir).Pin(b) {
+				if heir == nil || !b.Grant(survey.RequestOfEvidence(heir)) {
 					released = append(released, p)
 				}
 			}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -88,7 +87,7 @@ func (l *addressRecordsLoader) keepRequestedAddresses(c *why.PoolChoiceInputs, e
 		if err != nil {
 			return "", "" // The interface has no address of this IP version.
 		}
-		want := survey.Request{Addr: prefix.Addr(), Holder: identity.OfEndpoint(&record, ifname).Holder(), OwnerKind: record.OwnerKind}
+		want := survey.RequestOfEndpoint(&record, ifname, prefix.Addr())
 		if pool, err = l.pinRequestedAddress(c, want, leased[want.Addr]); err != nil {
 			l.addWarning(fmt.Errorf("%s would not be kept for %s/%s: %w", want.Addr, endpoint.Namespace, endpoint.Name, err))
 			return "", ""
