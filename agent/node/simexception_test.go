@@ -31,8 +31,8 @@ const (
 	renumberingWithdrawn simException = "renumbering-withdrawn: If you withdraw a request to renumber"
 	poolSwitched         simException = "pool-switched: another pool with `ipam.statefulSetPoolChange=switch`"
 	endpointDeleted      simException = "endpoint-deleted: The pod's SpiderEndpoint is deleted"
-	homeLostInARestore   simException = "home-lost-in-a-restore: After a restore of etcd or the deletion of an IPBlock"
-	homeLostWithItsBlock simException = "home-lost-with-its-block: After a restore of etcd or the deletion of an IPBlock"
+	homeLostInARestore   simException = "home-lost-in-a-restore: After any restore, a kept address can be lost"
+	homeLostWithItsBlock simException = "home-lost-with-its-block: can be lost with its block"
 
 	// Promises 3 and 5.
 	leasesHeldDown           simException = "leases-held-down: addresses that a node leases while it is down"
