@@ -139,6 +139,7 @@
 //   - An address has one pin, and the better evidence gets it, whichever came first: a pod that
 //     runs with the address goes before a pod or an IPAMClaim that waits for it, and a kubelet's report
 //     before unverified data. If pods have equal evidence, none of them can ask for the address.
+//     [Block.Grant] is the only function that decides so.
 //   - Names are checked before they are stored or become part of a path.
 //
 // An endpoint from an export or a backup names no pod and no node. It is a request too: the surveyor pins
@@ -475,8 +476,8 @@
 //   - A lost journal. [Lessee.Start] gets the addresses that pods and endpoints
 //     show to be in use. Any other address in use is safe only for the length of the
 //     quarantine, unless the caller finds it in a sandbox ([Lessee.Search]).
-//     The known ones have an [UnknownSandbox]: they come back at the end
-//     of their pod, and not by a DEL. The network status of a pod that has never started may be a
+//     The known ones have an [UnknownSandbox]: they come back when their pod is deleted, or when it has
+//     finished and the caller finds them in no sandbox, and not by a DEL. The network status of a pod that has never started may be a
 //     copy, so it keeps an address from other pods, but only an ADD that asks for that address gets it.
 //   - A node that is cut off during a restore of etcd. It goes on assigning the free
 //     addresses that it leased before, for at most half a hold-down. If it leased them
@@ -519,7 +520,7 @@
 //
 // Begin with block.go (shared state), journal.go (the node's state) and cluster.go (possible errors). Then
 // read lessee.go (ADD and DEL), identity.go, place.go, takeover.go, placenew.go, match.go, bearers.go,
-// ahead.go and adopt.go (identities), claim.go, static.go, yield.go, tidy.go, reaffirm.go and inherit.go.
+// ahead.go and adopt.go (identities), claim.go, static.go, pinrequest.go, yield.go, tidy.go, reaffirm.go and inherit.go.
 // freeblocks.go and waitqueue.go are for exhausted pools. The name of each test states what it checks.
 // Package agent/node simulates whole clusters (sim_test.go) and checks the promises of the README in them,
 // and model/ checks small clusters in every order of events.

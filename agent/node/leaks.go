@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -230,6 +231,8 @@ func (a *Agent) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod
 		return a.releaseAddressesOfDeletedPod(ctx, uid, entries[old], sandboxes.present)
 	case a.config.GC.ZombieOnReadyNode:
 		return a.releaseAddressesOfFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
+	case len(sandboxes.present) == 0:
+		return a.releaseAddressesThatNoSandboxHas(ctx, uid, entries)
 	}
 	return nil
 }
@@ -245,6 +248,24 @@ func (a *Agent) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string,
 		return nil
 	}
 	return a.reportReleasedLeakedAddresses(a.lessee.ReleaseGone(uid, sandboxes))
+}
+
+// releaseAddressesThatNoSandboxHas releases the addresses that a finished pod has by a rebuilt journal, unless the container
+// node-network finds one of them in a sandbox. Their DEL may have come before the journal was lost.
+func (a *Agent) releaseAddressesThatNoSandboxHas(ctx context.Context, uid string, entries []lease.Entry) error {
+	var addrs []netip.Addr
+	for _, e := range entries {
+		if slices.Contains(e.Sandboxes(), lease.UnknownSandbox) {
+			addrs = append(addrs, e.Addr)
+		}
+	}
+	if a.findInSandboxes == nil || len(addrs) == 0 {
+		return nil
+	}
+	if found, err := a.findInSandboxes(ctx, addrs); err != nil || len(found) > 0 {
+		return err
+	}
+	return a.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], []string{lease.UnknownSandbox})
 }
 
 // isLocalPodWithUID reports whether pod, which may be nil, has the given UID and is bound to this node.

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Each fault that a seed has found is kept here, because one added request gives that seed another history.
@@ -79,6 +80,33 @@ func TestScenario(t *testing.T) {
 			h.runOn("a", h.deploy(2)...)
 			h.checkNodeLoss()
 		}},
+		"FinishedPodFillsNoPoolAfterALostJournal": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.subnets.deployments[0].size = "+0"
+			p := h.deploy(1)[0]
+			h.runOn("a", p)
+			h.loseJournal(p.node)
+			h.expect(p.node.agent == nil, "the journal is lost")
+			h.round()
+			h.finishPod(p)
+			h.round()
+			next, _ := h.podsOfDeployment(p.deployment)
+			h.runOn("a", next...)
+		}},
+		"FinishedPodKeepsWhatItsSandboxHasAfterALostJournal": {script: func(h *sim) {
+			p := h.createPod(simNamespace, "job", simTemplate{simFirst: simStorage()})
+			h.runOn("a", p)
+			sandbox := p.sandbox
+			h.loseJournal(p.node)
+			h.round()
+			h.finishPod(p)
+			h.left = append(h.left, &simLeft{pod: p, sandbox: sandbox, forced: true})
+			isAssigned := func(e lease.Entry) bool { return e.State == lease.Assigned && e.Owner.PodUID == p.uid }
+			h.finishCoolDowns()
+			h.expect(slices.ContainsFunc(p.node.disk.Entries(), isAssigned), "the address stays while the sandbox has it")
+			h.left = nil
+			h.finishCoolDowns()
+			h.expect(!slices.ContainsFunc(p.node.disk.Entries(), isAssigned), "the address is released with the sandbox")
+		}},
 		"JobWithEightDigitsGetsAPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.createJob("report-28122026")
 		}},
@@ -122,6 +150,18 @@ func TestScenario(t *testing.T) {
 			h.round()
 			h.putClaim(simTenant, "claim", addressesOfSet(addressesOfPool(h.automaticPools()[0]))[0])
 			h.round()
+		}},
+		"IPAMClaimHearsWhyItsAddressIsNotKept": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.deploy(1)
+			p := h.createWeb(simTemplate{simFirst: simStorage()})
+			h.runOn("a", p)
+			h.putClaim(simShop, "taken", p.addresses()[0])
+			h.putClaim(simShop, "closed", addressesOfSet(addressesOfPool(h.automaticPools()[0]))[0])
+			h.putClaim(simShop, "free", simStatic(4))
+			h.round()
+			h.expect(h.hasEvent("taken", "AddressNotKept", "pod default/web-0 has it"), "the IPAMClaim hears of the holder")
+			h.expect(h.hasEvent("closed", "AddressNotKept", "closed to this namespace"), "the IPAMClaim hears of the closed pool")
+			h.expect(!h.hasEvent("free", "AddressNotKept", "") && h.pinAt(simStatic(4)).Holder().Name == "free", "a free address is kept")
 		}},
 		"EndpointGoesWithAPinWhoseRemovalWasNotAnswered": {script: func(h *sim) {
 			p := h.createWeb(inNet(false))
