@@ -226,14 +226,20 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 // addresses that the node does not lease. It also skips pinned addresses, unless the pin is for an individual
 // pod or an IPAMClaim.
 func (b *Block) Yield(nodeUID string, give Set) Set {
-	gone := give & b.LeasedTo(nodeUID)
-	for _, p := range b.Pins {
-		if !p.Holder().isPodOrIPAMClaim() {
-			gone &^= singleOffset(Offset(p.Addr))
-		}
-	}
+	gone := give & b.yieldable(nodeUID)
 	b.removeFromLease(nodeUID, gone)
 	return gone
+}
+
+// yieldable returns the addresses whose lease the node may end once its journal shows them as unused.
+func (b *Block) yieldable(nodeUID string) Set {
+	addrs := b.LeasedTo(nodeUID)
+	for _, p := range b.Pins {
+		if !p.Holder().isPodOrIPAMClaim() {
+			addrs &^= singleOffset(Offset(p.Addr))
+		}
+	}
+	return addrs
 }
 
 // Fence ends the lease of a node that is gone, and returns the addresses that are no longer leased. The

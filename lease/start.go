@@ -39,7 +39,8 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 	return nil
 }
 
-// rebuildJournal replaces a lost journal by the addresses known to be in use.
+// rebuildJournal replaces a lost journal by the addresses known to be in use. It quarantines all others that only the
+// journal keeps from being assigned or yielded. The pin of a pod that waits for an address does not say that it is unused.
 func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 	l.mu.Lock()
 	// An earlier start that did not finish may have journaled other addresses for the same interfaces. Only
@@ -55,10 +56,14 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 			l.setJournalEntry(e)
 		}
 	}
-	for addr := range l.freeAddrs() {
-		e := Entry{Addr: addr, Unsearched: l.searches}
-		l.startCoolDown(&e, quarantine)
-		l.setJournalEntry(e)
+	for _, v := range l.blocks {
+		for offset := range v.block.yieldable(l.node.UID).Offsets() {
+			e := Entry{Addr: v.block.Addr(offset), Unsearched: l.searches}
+			if _, known := l.entries[e.Addr]; !known {
+				l.startCoolDown(&e, quarantine)
+				l.setJournalEntry(e)
+			}
+		}
 	}
 	l.mu.Unlock()
 	return l.flushJournal()

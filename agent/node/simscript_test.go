@@ -2,6 +2,7 @@ package node
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -72,6 +73,25 @@ func (h *sim) createPod(namespace, name string, networks simTemplate) *simPod {
 		pod.Labels, pod.OwnerReferences, pod.Annotations = nil, nil, networks.annotations("")
 	})
 	return p
+}
+
+// createStatic creates a pod without an owner that asks for an address.
+func (h *sim) createStatic(name string, addr netip.Addr) *simPod {
+	p := &simPod{name: name, v4: true, interfaces: []string{simFirst}, networks: inNet(false), static: []netip.Addr{addr}}
+	h.create(p)
+	return p
+}
+
+// runOnIfPossible sends the ADDs of a pod once, and leaves it to the judge whether they may succeed.
+func (h *sim) runOnIfPossible(node string, p *simPod) {
+	if p.node == nil {
+		h.bind(p, h.nodeNamed(node))
+	}
+	h.agents()
+	for range p.interfaces {
+		h.lookAfter(p)
+		h.drain()
+	}
 }
 
 // deploy creates the Deployment of the default namespace, and returns its pods before they have nodes.
