@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -56,7 +57,8 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 }
 
 // refreshGatewayAndRoutes recomputes the gateway and routes of an address from the current spec of its pool.
-// It returns the stored value if the pool is gone, or if its subnet no longer contains the address.
+// It returns the stored value if the pool is gone, or if its subnet no longer contains the address. The automatic pool of
+// another application does not take the place of a pool that is gone, because it would count the address as its own.
 func (p *poolCache) refreshGatewayAndRoutes(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools) json.RawMessage {
 	was, err := cluster.DecodeAddressConfig(stored)
 	if err != nil {
@@ -64,6 +66,10 @@ func (p *poolCache) refreshGatewayAndRoutes(addr netip.Addr, stored json.RawMess
 	}
 	pool, ok := p.findPoolOfAddress(addr, was.Pool)
 	if !ok {
+		return stored
+	}
+	isSelected := slices.ContainsFunc(slices.Concat(s.IPv4, s.IPv6), func(o *v2beta1.SpiderIPPool) bool { return o.Name == pool.Name })
+	if pool.Name != was.Pool && application.IsAutomatic(pool) && !isSelected {
 		return stored
 	}
 	if subnet, err := p.poolSpecForThisNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {

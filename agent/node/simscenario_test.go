@@ -107,6 +107,19 @@ func TestScenario(t *testing.T) {
 			h.finishCoolDowns()
 			h.expect(!slices.ContainsFunc(p.node.disk.Entries(), isAssigned), "the address is released with the sandbox")
 		}},
+		"AddressOfADeletedPoolIsNotRecordedInAnotherApplicationsPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			p := h.deploy(1)[0]
+			h.bind(p, h.nodeNamed("a"))
+			h.agents()
+			h.lookAfter(p)
+			pool := h.automaticPools()[0].DeepCopy()
+			h.api.Remove("spiderippools", pool.Name)
+			pool.Name, pool.UID, pool.Labels["ipam.spidernet.io/owner-application-namespace"] = "of-the-shop", "", simShop
+			h.api.Put("spiderippools", pool)
+			h.goOn()
+			h.drain()
+			h.expect(p.sandbox.whole(p), "the ADD ends with the pools from its start")
+		}},
 		"JobWithEightDigitsGetsAPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.createJob("report-28122026")
 		}},
@@ -183,11 +196,7 @@ func TestScenario(t *testing.T) {
 			h.agreeOnNames()
 		}},
 		"PodThatWaitsForItsStaticAddressDoesNotListIt": {script: func(h *sim) {
-			var pods []*simPod
-			for _, name := range []string{"first", "second"} {
-				pods = append(pods, &simPod{name: name, v4: true, interfaces: []string{simFirst}, networks: inNet(false), static: []netip.Addr{simStatic(3)}})
-				h.create(pods[len(pods)-1])
-			}
+			pods := []*simPod{h.createStatic("first", simStatic(3)), h.createStatic("second", simStatic(3))}
 			h.runOn("a", pods[0])
 			h.loseAddressesUnrecorded(pods[0])
 			h.bind(pods[1], h.nodeNamed("b"))
