@@ -217,11 +217,20 @@ func (h *sim) mayWaitForSubnet(p *simPod) bool {
 		}
 	}
 	used := h.used(p)
-	ofOthers := slices.DeleteFunc(slices.Clone(own), func(addr netip.Addr) bool { return h.isOfApplication(addr, p) })
+	ofOthers := slices.DeleteFunc(slices.Clone(own), func(addr netip.Addr) bool {
+		return h.isOfApplication(addr, p) || request.Size.Fixed && h.isHeldDown(addr)
+	})
 	if slices.ContainsFunc(own, func(addr netip.Addr) bool { return !used[addr] }) {
 		return false
 	}
 	return len(own)-len(ofOthers) >= size || !h.subnetHasRoomFor(p.namespace)
+}
+
+// isHeldDown reports whether a Node that is gone may still lease an address. A pool of a fixed size does not make up for it.
+func (h *sim) isHeldDown(addr netip.Addr) bool {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	lessee, leased := b.LesseeOf(addr)
+	return leased && h.mayStayLeased(lessee, addr)
 }
 
 // checkRestoredInSubnet fails if a pod has not got an earlier address that its automatic pool keeps for it.

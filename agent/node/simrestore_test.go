@@ -163,9 +163,9 @@ func (h *sim) restorePods() {
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
 			}
-			if pod.Status.PodIP != "" {
-				p.reported = &simSandbox{}
-			}
+		}
+		if pod.Status.PodIP != "" && p.reported == nil {
+			p.reported = &simSandbox{} // The kubelet corrects a status that is older than its last report.
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
 		for _, s := range h.sets {
@@ -173,7 +173,7 @@ func (h *sim) restorePods() {
 				p.set = s
 			}
 		}
-		if s, _ := h.setOf(p.name); p.set == nil && !p.restored {
+		if s, _ := h.setOf(p.name); p.set == nil && (!p.restored || pod.Labels[appsv1.StatefulSetPodNameLabel] != "") {
 			p.set = s
 		}
 		p.orphan = p.set != nil && len(pod.OwnerReferences) == 0
