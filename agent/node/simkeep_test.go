@@ -125,6 +125,20 @@ func TestKeeping(t *testing.T) {
 			h.finishCoolDowns()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
 		}},
+		"AddressThatIsGivenUpBetweenTwoSandboxesIsReleasedWithTheSecond": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			p.set.template = simTemplate{}
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("a"))
+			h.lookAfter(p)
+			h.kill(p)
+			h.report(p)
+			h.round()
+			h.lookAfter(p)
+			h.pause(time.Minute)
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+		}},
 		"AbsentPodKeepsItsAddressWithoutEndpointAndJournal": {script: func(h *sim) {
 			p := h.createWeb(inStorage)
 			h.runOn("a", p)
