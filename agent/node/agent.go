@@ -105,6 +105,7 @@ type Agent struct {
 	blocksToReclaim blockPrefixList
 	// routeNotes records the default routes of the secondary interfaces of starting pods.
 	routeNotes defaultRouteNotes
+	yieldWaits yieldWaits
 }
 
 // Run runs the agent until ctx ends, and then returns nil. It returns an error if the process has to restart,

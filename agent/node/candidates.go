@@ -117,10 +117,11 @@ func (a *Agent) chooseCandidates(ctx context.Context, x *addition) error {
 	return x.chooseEarlierAddresses()
 }
 
-// dropCandidate drops the candidate to which a failure is due. It reports false if no other one can take its place.
+// dropCandidate drops the candidate to which a failure is due. It reports false if no other one may take its place.
 func (a *Agent) dropCandidate(x *addition, failure error) bool {
 	var addr netip.Addr
-	if taken, ok := errors.AsType[*lease.TakenError](failure); ok {
+	taken, isTaken := errors.AsType[*lease.TakenError](failure)
+	if isTaken {
 		addr = taken.Addr
 	} else if missing, ok := errors.AsType[*notInPoolYetError](failure); ok {
 		addr = missing.addr
@@ -128,6 +129,9 @@ func (a *Agent) dropCandidate(x *addition, failure error) bool {
 	_, isStatic := x.staticInPlaceOf(addr)
 	switch {
 	case slices.Contains(x.request.Chosen, addr) && !isStatic:
+		if isTaken && a.yieldWaits.goesOn(&x.request, taken) {
+			return false
+		}
 		x.notRestored[addr] = failure.Error()
 	case x.in.Renumbering.Replacing && meansNoAddressAvailable(failure):
 		x.notRenumbered = cmp.Or(cniError(a.explainPoolExhaustion(failure, x.pod, x.selected)).Details, failure.Error())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -32,6 +33,29 @@ const (
 	minRestoredEndpointWait = 15 * time.Second
 	maxRestoredEndpointWait = 5 * time.Minute
 )
+
+// maxYieldWait is how long a pod that keeps its addresses waits for another node to yield an earlier one, in which no
+// pod is known. The agent of that node may be starting, and the pod would lose the address for good.
+const maxYieldWait = 2 * time.Minute
+
+// yieldWaits has the time at which each pod began to wait for such an address.
+type yieldWaits struct{ sinceByPodUID sync.Map }
+
+// goesOn reports whether a pod still waits for an address that the lessee could not get.
+func (w *yieldWaits) goesOn(r *lease.Request, taken *lease.TakenError) bool {
+	if !r.Sticky || !isOnlyLeased(taken) {
+		return false
+	}
+	since, _ := w.sinceByPodUID.LoadOrStore(r.Owner.PodUID, time.Now())
+	return time.Since(since.(time.Time)) < maxYieldWait
+}
+
+// isOnlyLeased reports whether nothing but another node's lease keeps an address from a pod.
+func isOnlyLeased(taken *lease.TakenError) bool {
+	return taken.Holder == lease.Identity{} && !taken.Entry.Addr.IsValid() && taken.Node != lease.Node{}
+}
+
+func (w *yieldWaits) forgetPod(pod *corev1.Pod) { w.sinceByPodUID.Delete(string(pod.UID)) }
 
 var errEndpointNotRestoredYet = errors.New("the pod is restored from a backup, and waits for its SpiderEndpoint, which has its earlier addresses: " +
 	"it starts without them when its owner is restored, or after 5 minutes")

@@ -109,6 +109,9 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 		return err
 	}
 	text := "; choose another address, or wait until it is free"
+	if isOnlyLeased(taken) {
+		text = "; the pod had it before an export or a backup, and gets another one if that node has not given it up within two minutes"
+	}
 	for _, c := range selected.Chosen {
 		if c.Addr == taken.Addr {
 			text = "; " + c.From + " asks for it: choose another one, or wait until it is free"

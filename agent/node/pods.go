@@ -211,6 +211,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.releasePreassignedAddresses(pod)
 			a.ipamClaims.forgetPod(pod)
 			a.routeNotes.forgetPod(pod)
+			a.yieldWaits.forgetPod(pod)
 			if !identity.IsMirrorPod(pod) {
 				a.lessee.Forget(identity.RuntimePodUID(pod))
 				a.leaks.recordPodDeletion(pod)

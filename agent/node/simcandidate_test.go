@@ -36,6 +36,21 @@ func TestScenarioOfCandidates(t *testing.T) {
 		h.expect(!p.sandbox.whole(p), "the pod waits for its endpoint")
 		return p
 	}
+	restoreWhileHolderIsDown := func(h *sim) (p *simPod, earlier netip.Addr) {
+		other := h.createPod(simNamespace, "other", inStorage)
+		h.runOn("a", other)
+		p, earlier = h.createWeb(inStorage), other.addresses()[0]
+		h.removePod(other)
+		h.crash(other.node)
+		h.collectOwned()
+		h.markAsRestored(p, earlier)
+		h.bind(p, h.nodeNamed("b"))
+		h.allOf(p.node)
+		h.lookAfter(p)
+		h.drain()
+		h.expect(!p.sandbox.whole(p), "the pod waits")
+		return p, earlier
+	}
 	playScenarios(t, map[string]simScenario{
 		"PodThatTheWebhookMissesKeepsItsRequiredAddress": {plays: simFeatures{racks: true}, script: func(h *sim) {
 			p := h.createWeb(simTemplate{simFirst: simStorage(), "net1": simRacks()})
@@ -119,6 +134,19 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.runOn("a", p)
 			h.expect(!p.uses(wanted), "the pod has another address")
 			h.api.Remove("spiderreservedips", "router")
+		}},
+		"RestoredPodWaitsWhileTheAgentThatHoldsItsAddressRestarts": {script: func(h *sim) {
+			p, earlier := restoreWhileHolderIsDown(h)
+			h.runOn("b", p)
+			h.expect(p.uses(earlier), "the pod has its earlier address")
+		}},
+		"RestoredPodDoesNotWaitForANodeThatStaysDown": {script: func(h *sim) {
+			p, earlier := restoreWhileHolderIsDown(h)
+			h.pause(maxYieldWait)
+			h.beatAll()
+			h.lookAfter(p)
+			h.drain()
+			h.expect(p.sandbox.whole(p) && !p.uses(earlier), "the pod has another address")
 		}},
 		"RefusedExportHasNoLaterEffect": {plays: simFeatures{exports: true}, script: func(h *sim) {
 			p := h.createPod(simNamespace, "one", inStorage)

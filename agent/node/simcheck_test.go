@@ -576,7 +576,7 @@ func (h *sim) serve() {
 		h.round()
 		h.pause(30 * time.Second)
 		still++
-		if now := h.held(); now != held {
+		if now := h.held(); now != held || h.isYieldAwaited() {
 			held, still = now, 0
 		}
 	}

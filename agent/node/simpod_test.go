@@ -42,6 +42,7 @@ type simPod struct {
 	// feigned is set for a pod of [sim.feign].
 	feigned bool
 	node    *simNode
+	bound   time.Time
 	// v4 and v6 are the families it asks for, interfaces those that get addresses from Holdfast.
 	v4, v6     bool
 	interfaces []string
@@ -261,7 +262,7 @@ func (h *sim) schedule() {
 func (h *sim) bind(p *simPod, n *simNode) {
 	h.logf("pod %s is bound to %s", p.name, n.name)
 	h.endFormer(p, n)
-	p.node = n
+	p.node, p.bound = n, time.Now()
 	h.leaveRack(p)
 	h.update(p, func(pod *corev1.Pod) {
 		pod.Spec.NodeName = n.name

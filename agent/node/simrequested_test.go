@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -44,11 +45,25 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	case !ok || p.hostile() || p.restored || p.adopted || !p.v4 || isStatic || p.networks[ifname] != want.network:
 	case p.uses(want.addr):
 		h.count("earlier address restored")
+	case h.allows(leasesHeldDown, h.hasWaitedForYield(p, want.addr)):
 	case p.namesSubnet && want.network == simApps():
 		h.checkRestoredInSubnet(p, want.addr)
 	case h.faults["pool edited"]+h.faults["pool deleted"] == 0 && slices.Contains(h.addressesOf(strings.Split(want.network.pool4, ","), p.node), want.addr):
 		h.fail("%s of %s got %v, and its earlier address %s is free", ifname, p.name, got, want.addr)
 	}
+}
+
+// awaitsYield reports whether an address is pinned to a pod that waits for it, and leased to another node.
+func (h *sim) awaitsYield(p *simPod, addr netip.Addr) bool {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	lessee, leased := b.LesseeOf(addr)
+	return isWaitedFor(addr, &b) && h.pinAt(addr).Identity.Pod == p.identity() && leased && lessee.UID != p.node.uid(h)
+}
+
+// hasWaitedForYield reports whether a pod has given another node's agent the time to yield an address.
+func (h *sim) hasWaitedForYield(p *simPod, addr netip.Addr) bool {
+	patience := map[bool]time.Duration{true: maxYieldWait, false: staticAddressWaitTimeout - maxAcquirePause}[p.sticky()]
+	return h.awaitsYield(p, addr) && time.Since(p.bound) >= patience
 }
 
 // keepOut gives a node an address of a pool, or none, and lets its agent keep that address from pods.
@@ -71,4 +86,13 @@ func (h *sim) checkNodesAddress(p *simPod, addr netip.Addr) {
 
 func (h *sim) isOfANode(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.nodes, func(n *simNode) bool { return n.address == addr })
+}
+
+// isYieldAwaited reports whether a pod without a static address waits for another node to yield an address.
+func (h *sim) isYieldAwaited() bool {
+	return slices.ContainsFunc(h.waiting(), func(p *simPod) bool {
+		return p.node != nil && len(p.static) == 0 && slices.ContainsFunc(h.storedBlocks(), func(b lease.Block) bool {
+			return slices.ContainsFunc(b.Pins, func(pin lease.Pin) bool { return h.awaitsYield(p, pin.Addr) })
+		})
+	})
 }
