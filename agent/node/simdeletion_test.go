@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -148,4 +149,47 @@ func (h *sim) checkServed(p *simPod, ifname string, err error) {
 	if ok && h.rate == 0 && p.sticky() && !p.leaving && strings.Contains(err.Error(), "pool storage is being deleted") && !h.mayLose(p) {
 		h.fail("%s of %s is refused its home %s: %v", ifname, p.name, home.addr, err)
 	}
+}
+
+// The deletion of a pool with a foreign finalizer is taken back, and each request of that meets each fault in turn.
+func TestScenarioOfDeletions(t *testing.T) {
+	scenarios := map[string]simScenario{}
+	for _, fault := range []simFault{faultConflict, fault500, fault504, faultLost, faultAnswerLost, faultLate} {
+		scenarios["DeletionIsTakenBackDespite "+fault.String()] = simScenario{script: func(h *sim) {
+			h.runOn("a", h.createWeb(simTemplate{simFirst: simStorage()}))
+			nth := 0
+			for ; h.takeDeletionBack(nth, fault) && !h.failed; nth++ {
+			}
+			h.expect(nth >= 3, "the dry run, the deletion and the creation have met the fault")
+		}}
+	}
+	playScenarios(t, scenarios)
+}
+
+// takeDeletionBack reports whether the controller has sent an nth write of a pool, which meets the fault.
+func (h *sim) takeDeletionBack(nth int, fault simFault) bool {
+	pool := h.pool("storage").DeepCopy()
+	pool.DeletionTimestamp, pool.Finalizers = new(metav1.Now()), []string{v2beta1.Finalizer, simFinalizer}
+	metav1.SetMetaDataAnnotation(&pool.ObjectMeta, admission.AnnotationKeepPool, "true")
+	h.undone = true
+	h.apply("spiderippools", pool)
+	h.pause(time.Second)
+	pool = h.pool("storage").DeepCopy()
+	pool.Finalizers = []string{v2beta1.Finalizer}
+	h.api.Put("spiderippools", pool)
+	writes := 0
+	for gates := h.ready(true); len(gates) > 0; gates = h.ready(true) {
+		var v simVerdict
+		if c := gates[0].Call; c.write && c.resource == "spiderippools" && c.stage == stageRequest {
+			if writes++; writes == nth+1 {
+				v.fault = fault
+			}
+		}
+		if h.open(gates[0], v); len(h.ready(true)) == 0 && writes == 0 {
+			time.Sleep(time.Second)
+		}
+	}
+	h.mendPool()
+	h.drain()
+	return writes > nth
 }
