@@ -220,7 +220,7 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 		}
 	}
 	next := ep
-	next.Addresses, replaced = l.replaceEndpointAddresses(r, ep.Addresses, picked)
+	next.Addresses, replaced = l.replaceEndpointAddresses(r, &ep, picked)
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
 	// If the response is lost, the next attempt resolves that: either its read shows the new endpoint, or its
@@ -239,12 +239,12 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 // interface. It also reports whether they displace other addresses. A SpiderEndpoint records only one network
 // per interface. So a displaced address that another interface of the pod has or may get stays under a
 // placeholder interface name ([Park]).
-func (l *Lessee) replaceEndpointAddresses(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
+func (l *Lessee) replaceEndpointAddresses(r *Request, old *Endpoint, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {
 		fresh = append(fresh, EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
 	}
-	for _, a := range old {
+	for _, a := range old.Addresses {
 		switch {
 		case slices.ContainsFunc(fresh, func(f EndpointAddress) bool { return f.Addr == a.Addr }):
 		case a.Interface != r.Owner.Interface:
@@ -266,15 +266,23 @@ func (l *Lessee) replaceEndpointAddresses(r *Request, old []EndpointAddress, pic
 			next = Park(next, a)
 		}
 	}
-	return l.withAddrsOfOtherInterfaces(r, next), len(displaced) > 0
+	return l.withAddrsOfOtherInterfaces(r, next, old.Version == ""), len(displaced) > 0
 }
 
 // withAddrsOfOtherInterfaces adds the pinned addresses that the pod has got for other interfaces, and that a list lacks.
-// An endpoint that names the pod without them would give them up. The caller holds l.mu.
-func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress) []EndpointAddress {
+// An endpoint that names the pod without them would give them up. If the endpoint was missing, that also goes for the
+// addresses that this node retains for these interfaces. The caller holds l.mu.
+func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, wasMissing bool) []EndpointAddress {
 	var missing []Entry
 	for addr, e := range l.entries {
-		if e.Sticky && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isOnOtherInterface(r, addr) && !(&Endpoint{Addresses: list}).Has(addr) {
+		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) || (&Endpoint{Addresses: list}).Has(addr) {
+			continue
+		}
+		pin, _ := l.cachedPin(addr)
+		awaitsAdd := e.State == Retained || e.Prepared()
+		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.isLeasedToThisNode(addr)
+		isStillKept := wasMissing && isRetained
+		if l.isOnOtherInterface(r, addr) || isStillKept {
 			missing = append(missing, e)
 		}
 	}

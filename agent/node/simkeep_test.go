@@ -139,6 +139,23 @@ func TestKeeping(t *testing.T) {
 			h.pause(time.Minute)
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
 		}},
+		"NewInterfaceCreatesAMissingEndpointWithTheRetainedAddressOfAnother": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{"net1": simStorage()})
+			h.runOn("a", p)
+			p.set.template = simTemplate{simFirst: simNet(), "net1": simStorage()}
+			p = h.deletePod(p)
+			h.crashController(h.controllers[0])
+			h.api.Remove("spiderendpoints", p.endpoint())
+			h.update(p, func(pod *corev1.Pod) { pod.Annotations = p.networks.annotations("") })
+			h.bind(p, h.nodeNamed("a"))
+			for range p.interfaces {
+				h.lookAfter(p)
+				h.drain()
+			}
+			h.startController(h.controllers[0])
+			h.pause(time.Minute)
+			h.expect(p.sandbox.whole(p) && len(h.pinsOf(simNamespace, p.name)) == 2, "both addresses of the pod stay pinned")
+		}},
 		"AbsentPodKeepsItsAddressWithoutEndpointAndJournal": {script: func(h *sim) {
 			p := h.createWeb(inStorage)
 			h.runOn("a", p)
