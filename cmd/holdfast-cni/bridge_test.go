@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -35,6 +36,9 @@ var buildReferencePlugins = sync.OnceValue(func() error {
 	const plugins = "github.com/containernetworking/plugins/plugins/"
 	command := exec.Command("go", "build", "-C", "../../kind/programs", "-ldflags=-s -w", "-o", referencePlugins()+"/",
 		plugins+"main/bridge", plugins+"main/macvlan", plugins+"meta/portmap")
+	if built := os.Getenv(builtPlugins); built != "" {
+		command = exec.Command("ln", "-s", built, referencePlugins())
+	}
 	if output, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the reference plugins: %w\n%s", err, output)
 	}

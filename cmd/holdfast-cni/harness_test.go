@@ -26,6 +26,10 @@ import (
 // its roles.
 var bin string
 
+// builtPlugins is an environment variable. It names a directory with the binary and the reference plugins, for a
+// guest that is too slow to build them (make kernels-plugins).
+const builtPlugins = "HOLDFAST_PLUGINS"
+
 func TestMain(m *testing.M) {
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "holdfast-cni")
@@ -48,6 +52,9 @@ func build(dir string) error {
 	program := filepath.Join(dir, "holdfast-cni")
 	command := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w -X main.version=v1.2.3", "-o", program, ".")
 	command.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if built := os.Getenv(builtPlugins); built != "" {
+		command = exec.Command("cp", filepath.Join(built, "holdfast-cni"), program)
+	}
 	if output, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, output)
 	}

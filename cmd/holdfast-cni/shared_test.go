@@ -180,6 +180,7 @@ func replaceByTablesWithoutMarking(t *testing.T, node *nettest.Namespace, _ stri
 					lookup.SetName = "pods"
 				}
 			}
+			conn.AddTable(table) // If a rule comes first, older kernels send an answer that the library does not expect.
 			conn.ReplaceRule(rules[0])
 			conn.DelSet(&nftables.Set{Table: table, Name: "marking"})
 		}

@@ -72,9 +72,16 @@ func (n *Namespace) Macvlan(t testing.TB, parent string, into *Namespace, ifname
 		if err != nil {
 			return err
 		}
-		a := linkAttrs(ifname)
+		a := linkAttrs("new") // Older kernels refuse a name that the parent's namespace has.
 		a.ParentIndex, a.Namespace = on.Attrs().Index, netlink.NsFd(target.Fd())
 		return netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: a, Mode: netlink.MACVLAN_MODE_BRIDGE})
+	})
+	into.Do(t, func() error {
+		link, err := netlink.LinkByName("new")
+		if err != nil {
+			return err
+		}
+		return netlink.LinkSetName(link, ifname)
 	})
 	into.Up(t, ifname, addrs...)
 }

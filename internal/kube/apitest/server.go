@@ -204,7 +204,7 @@ func (s *Server) start(ctx context.Context) error {
 	}
 	s.arguments = append([]string{
 		"--etcd-servers=" + etcdURL,
-		"--bind-address=127.0.0.1", "--secure-port=" + ports[2], "--endpoint-reconciler-type=none",
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port=" + ports[2], "--endpoint-reconciler-type=none",
 		"--cert-dir=" + filepath.Join(s.dir, "certs"),
 		"--token-auth-file=" + filepath.Join(s.dir, "tokens.csv"), "--authorization-mode=RBAC",
 		"--service-account-issuer=https://holdfast.test",
