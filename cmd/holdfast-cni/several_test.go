@@ -473,3 +473,14 @@ func TestOverlayPodWithItsDefaultRouteOnTheUnderlay(t *testing.T) {
 	}
 	campus.node.mustStay(t, p)
 }
+
+// The pod reaches its node's addresses through veth0, and with keepalived one of them is the gateway of net1.
+func TestNodeMayHaveTheGatewayAddressOfAFurtherInterface(t *testing.T) {
+	t.Parallel()
+	c := newCampus(t, "")
+	c.node.Up(t, "eth1", c.lans[1].at(1)...)
+	p := c.pod(t, "a1", "", "")
+	for i, own := range c.lans[1].at(101) {
+		mustRoute(t, p.Namespace, c.farAddrs[i].Addr().String()+" from "+own.Addr().String(), fmt.Sprintf("via %s dev net1", routers(c.lans[1])[i]))
+	}
+}

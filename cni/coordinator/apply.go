@@ -182,6 +182,12 @@ func (d *namespacePlan) applyRoutes(in *netnsHandle, now *netnsSnapshot) error {
 		if err == nil {
 			err = in.RouteReplace(entry)
 		}
+		if errors.Is(err, unix.EINVAL) && r.gateway.Is6() {
+			// Older kernels refuse the flag onlink for an IPv6 gateway that is also routed through another
+			// interface, as the node's addresses are. The route to the interface's subnet reaches it without the flag.
+			entry.ClearFlag(netlink.FLAG_ONLINK)
+			err = in.RouteReplace(entry)
+		}
 		if err != nil {
 			return fmt.Errorf("add the route to %s through %s in table %d: %w", r.destination, r.dev, r.table, err)
 		}
