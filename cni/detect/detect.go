@@ -13,6 +13,7 @@
 package detect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,14 @@ func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Findin
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
+	err = group.Wait()
+	// Silence means nothing if the link has lost its carrier meanwhile.
+	if link, unreadable := s.readLink(); unreadable != nil {
+		err = cmp.Or(err, unreadable)
+	} else if !isRunning(link) {
+		err = ErrNoCarrier
+	}
+	if err != nil {
 		return nil, fmt.Errorf("probe for addresses on %s: %w", ifname, err)
 	}
 	return findings, nil

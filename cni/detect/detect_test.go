@@ -7,11 +7,14 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
@@ -305,4 +308,35 @@ func TestProbingEndsWithItsContext(t *testing.T) {
 	if _, err := detect.Probe(ctx, in.Path, "net1", []detect.Target{{Addr: addr("10.0.0.1"), Conflict: true}}); !errors.Is(err, context.Canceled) {
 		t.Errorf("it ended with %v", err)
 	}
+}
+
+// The cable is pulled when the first probe arrives at a host that does not answer it.
+func TestAddressOnALinkThatLosesItsCarrierIsNotFree(t *testing.T) {
+	t.Parallel()
+	lan := nettest.NewSwitch(t)
+	host, _ := lan.Host(t, prefixes("10.0.0.9/24")...)
+	var listener *packet.Conn
+	host.Do(t, func() error {
+		eth0, err := net.InterfaceByName("eth0")
+		if err == nil {
+			listener, err = packet.Listen(eth0, packet.Datagram, unix.ETH_P_ARP, nil)
+		}
+		return err
+	})
+	defer listener.Close()
+	in, _ := pod(t, lan)
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() {
+		defer listener.Close()
+		// The silent gateway makes the probes last longer than the cut may take.
+		found, err := detect.Probe(t.Context(), in.Path, "net1", []detect.Target{{Addr: addr("10.0.0.1"), Conflict: true, Gateway: addr("10.0.0.2")}})
+		if !errors.Is(err, detect.ErrNoCarrier) {
+			t.Errorf("found %v, %v; want %v", found, err, detect.ErrNoCarrier)
+		}
+	})
+	if _, _, err := listener.ReadFrom(make([]byte, 100)); err != nil {
+		t.Fatal(err)
+	}
+	lan.Cut(t)
 }

@@ -66,26 +66,18 @@ func (s *prober) mac() net.HardwareAddr { return s.link.Attrs().HardwareAddr }
 // close closes the namespace.
 func (s *prober) close() { s.podNetns.Close() }
 
-// awaitCarrier waits until the link has a carrier. It returns ErrNoCarrier after
-// carrierTimeout.
+// awaitCarrier waits until the link passes frames. It returns ErrNoCarrier after carrierTimeout.
 func (s *prober) awaitCarrier(ctx context.Context) error {
-	if s.link.Attrs().RawFlags&unix.IFF_RUNNING != 0 {
+	if s.passesFrames(s.link) {
 		return nil
 	}
 	over := time.NewTimer(carrierTimeout)
 	defer over.Stop()
-	tick := time.NewTicker(probeInterval / 20)
+	tick := time.NewTicker(probeInterval / 50)
 	defer tick.Stop()
 	for {
-		var up bool
-		err := s.podNetns.Do(func(ns.NetNS) error {
-			link, err := netlink.LinkByIndex(s.link.Attrs().Index)
-			if err == nil {
-				up = link.Attrs().RawFlags&unix.IFF_RUNNING != 0
-			}
-			return err
-		})
-		if err != nil || up {
+		link, err := s.readLink()
+		if err != nil || s.passesFrames(link) {
 			return err
 		}
 		select {
@@ -96,6 +88,37 @@ func (s *prober) awaitCarrier(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
+}
+
+// readLink returns the present state of the interface.
+func (s *prober) readLink() (link netlink.Link, err error) {
+	err = s.podNetns.Do(func(ns.NetNS) error {
+		link, err = netlink.LinkByIndex(s.link.Attrs().Index)
+		return err
+	})
+	return link, err
+}
+
+// passesFrames reports whether a frame gets past the pod's interface. For a veth, the node's end has to be
+// running too, because a bridge drops the frames of a port until then.
+func (s *prober) passesFrames(link netlink.Link) bool {
+	if !isRunning(link) || link.Type() != "veth" {
+		return isRunning(link)
+	}
+	port, err := netlink.LinkByIndex(link.Attrs().ParentIndex)
+	if err != nil || port.Attrs().ParentIndex != link.Attrs().Index || isRunning(port) {
+		return true
+	}
+	// An index is unique only within a namespace, so this may be another pair's end.
+	id, err := netlink.GetNetNsIdByFd(int(s.podNetns.Fd()))
+	return err != nil || id < 0 || id != port.Attrs().NetNsID
+}
+
+// isRunning reports whether a link has a carrier (IFF_LOWER_UP), and the kernel has acted on it (IFF_RUNNING). The
+// second flag follows the first up to a second late, in both directions.
+func isRunning(link netlink.Link) bool {
+	const both = unix.IFF_LOWER_UP | unix.IFF_RUNNING
+	return link.Attrs().RawFlags&both == both
 }
 
 // packetSockets are the packet sockets for either ARP or NDP. The first socket is bound to the pod's
