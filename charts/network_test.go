@@ -113,8 +113,9 @@ type plugin struct {
 	Capabilities map[string]bool `json:"capabilities"`
 	Socket       string          `json:"ipam_unix_socket_path"`
 	IPAM         struct {
-		Type   string `json:"type"`
-		Socket string `json:"ipam_unix_socket_path"`
+		Type     string `json:"type"`
+		Socket   string `json:"ipam_unix_socket_path"`
+		Announce *bool  `json:"announce"`
 	} `json:"ipam"`
 }
 
@@ -171,6 +172,10 @@ func cniClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "the coordinator follows macvlan", func(t *testing.T) {
 		equal(t, "plugins", c.render(t, macvlan).defaultNetwork(t).types(), []string{"macvlan", "coordinator"})
+	})
+	claim(t, "the IPAM leaves announcing only to a coordinator", func(t *testing.T) {
+		equal(t, "announce", c.render(t, macvlan).defaultNetwork(t).plugin(t, "macvlan").IPAM.Announce, new(false))
+		equal(t, "announce", c.render(t, macvlan, "cni.coordinator=false").defaultNetwork(t).plugin(t, "macvlan").IPAM.Announce, nil)
 	})
 	claim(t, "macvlan can do without the coordinator", func(t *testing.T) {
 		equal(t, "plugins", c.render(t, macvlan, "cni.coordinator=false").defaultNetwork(t).types(), []string{"macvlan"})

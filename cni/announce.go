@@ -2,28 +2,27 @@ package cni
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io/fs"
-	"net"
 	"net/netip"
 	"slices"
 
+	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/plugins/pkg/ns"
-	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/cni/detect"
+	"github.com/holdfast-ipam/holdfast/cni/internal/announce"
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
-// prepareAnnouncements makes the link learn the interface's addresses, whichever main plugin configures them,
-// because neighbours may still cache the MAC address of an earlier pod. It does nothing for a virtual machine,
-// which may still run on another node, or if the main plugin has not created the interface yet.
-func prepareAnnouncements(ctx context.Context, netnsPath, ifname string, answer *AddResult) error {
+// announceAddresses makes the link learn the interface's addresses, whichever main plugin configures them. It does
+// nothing for a virtual machine, which may still run on another node.
+func announceAddresses(ctx context.Context, args *skel.CmdArgs, answer *AddResult) error {
 	if answer.Machine {
 		return nil
 	}
-	pod, err := netns.Open(netnsPath)
+	pod, err := netns.Open(args.Netns)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // Some callers of an IPAM plugin have no network namespace.
 	}
@@ -31,41 +30,31 @@ func prepareAnnouncements(ctx context.Context, netnsPath, ifname string, answer 
 		return err
 	}
 	defer pod.Close()
-	isRunning := false
-	err = pod.Do(func(ns.NetNS) error {
-		link, err := netlink.LinkByName(ifname)
-		if err != nil {
-			return nil
-		}
-		isRunning = link.Attrs().Flags&net.FlagRunning != 0
-		// No pod fails for want of an announcement, so errors are ignored.
-		_ = sysctl.Set(sysctl.OfInterface("ipv4", ifname, "arp_notify"), "1")
-		_ = sysctl.Set(sysctl.OfInterface("ipv6", ifname, "ndisc_notify"), "1")
+	if err := pod.Do(func(ns.NetNS) error {
+		// The pod works without these settings, so errors are ignored.
+		_ = announce.LaterChanges(args.IfName)
 		if answer.hasIPv6AddressWithoutGateway() {
 			// Main plugins wait for duplicate address detection only if there is an IPv6 gateway. Without one,
 			// the pod would be Ready for a second or two with an address that it cannot use yet, and nothing
 			// would report a duplicate.
-			_ = sysctl.Set(sysctl.OfInterface("ipv6", ifname, "accept_dad"), "0")
+			_ = sysctl.Set(sysctl.OfInterface("ipv6", args.IfName, "accept_dad"), "0")
 		}
 		return nil
-	})
-	if err != nil || !isRunning {
+	}); err != nil || leavesAnnouncingToCoordinator(args.StdinData) {
 		return err
 	}
-	// The kernel announces an IPv4 address only when its interface comes up.
 	var own []netip.Addr
 	for _, a := range answer.Addresses {
-		if a.Prefix.Addr().Is4() && !a.ConflictDetection && !a.GatewayDetection {
-			own = append(own, a.Prefix.Addr())
-		}
+		own = append(own, a.Prefix.Addr())
 	}
-	if len(own) == 0 {
-		return nil
-	}
-	if err := detect.Announce(ctx, netnsPath, ifname, own, nil); !errors.Is(err, detect.ErrNoNeighbours) {
-		return err
-	}
-	return nil
+	return announce.Addresses(ctx, args, own, answer.Result(), nil)
+}
+
+// leavesAnnouncingToCoordinator reports whether a configuration has "announce": false in its section "ipam". The
+// coordinator announces the addresses anyway, and knows the interface's final MAC address.
+func leavesAnnouncingToCoordinator(conf []byte) bool {
+	var keys struct{ IPAM struct{ Announce *bool } }
+	return json.Unmarshal(conf, &keys) == nil && keys.IPAM.Announce != nil && !*keys.IPAM.Announce
 }
 
 func (r *AddResult) hasIPv6AddressWithoutGateway() bool {

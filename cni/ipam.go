@@ -29,7 +29,7 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	if err := prepareAnnouncements(ctx, args.Netns, args.IfName, answer); err != nil {
+	if err := announceAddresses(ctx, args, answer); err != nil {
 		return Printable(err, AddFailed+": ")
 	}
 	cniVersion, err := new(version.ConfigDecoder).Decode(args.StdinData)

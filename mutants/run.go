@@ -33,6 +33,9 @@ func runSuite(ctx context.Context, tree, overlay string, s suite) (outcome, erro
 	test := exec.CommandContext(ctx, "go", append(args, s.pkg)...)
 	test.Dir = tree
 	test.Env = append(os.Environ(), s.env...)
+	if overlay != "" { // A test that builds a program has to get the bug too.
+		test.Env = append(test.Env, fmt.Sprintf("GOFLAGS=%s '-overlay=%s'", os.Getenv("GOFLAGS"), overlay))
+	}
 	var stderr bytes.Buffer
 	test.Stderr = &stderr
 	out, err := test.Output()

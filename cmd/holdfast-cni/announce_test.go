@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -68,8 +69,8 @@ func TestAddressesAreAnnouncedAndUsableWithoutTheCoordinator(t *testing.T) {
 			networks, lan, pod := nets{lan4, lan6}, nettest.NewSwitch(t), nettest.New(t)
 			host, _ := lan.Host(t, networks.at(2)...)
 			node, _ := lan.Host(t)
-			node.Run(t, "ip", "link", "add", "link", "eth0", "name", "eth0", "netns", pod.Path, "type", "macvlan")
-			pod.Run(t, "ip", "link", "set", "eth0", state)
+			node.Run(t, "ip", "link", "add", "link", "eth0", "name", "new", "netns", pod.Path, "type", "macvlan")
+			pod.Run(t, "ip", "link", "set", "new", "name", "eth0", state)
 			rememberEarlierPod(t, host, networks.at(101)...)
 			agent := newAgent(t, 200, `{"addresses": [{"prefix": "10.6.0.101/16"}, {"prefix": "fd00:6::65/64"}]}`)
 			mustSucceed(t, runPlugin(t, "spiderpool", network("1.0.0", agent.socket, "", ""), environment("ADD", "CNI_NETNS="+pod.Path)...))
@@ -95,5 +96,35 @@ func TestInterfaceOfAMachineAnnouncesNothing(t *testing.T) {
 	mustSucceed(t, runPlugin(t, "spiderpool", network("1.0.0", agent.socket, "", ""), environment("ADD", "CNI_NETNS="+pod.Path)...))
 	if notify := pod.Get(t, "ipv4/conf/eth0/arp_notify"); notify != "0" {
 		t.Errorf("arp_notify is %q, so a migration's target would draw the machine's traffic", notify)
+	}
+}
+
+func TestEveryKindOfNetworkTellsARouterThatIgnoresAnnouncements(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ links, conf string }{
+		"bridge":                      {connectedBridge, render(t, `{cniType: bridge, bridge: {name: br0}}`)},
+		"bridge written by hand":      {connectedBridge, handWritten("")},
+		"macvlan without coordinator": {"", render(t, `{cniType: macvlan, enableCoordinator: false, macvlan: {master: [up0]}}`)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, router, own := newLinkNode(t, true, c.links), nettest.New(t), netip.MustParsePrefix("10.6.0.101/16")
+			n.ip(t, "link set sw0 down", "link set sw0 name eth0 netns "+router.Path)
+			router.Up(t, "eth0", netip.MustParsePrefix("10.6.0.1/16"))
+			router.Set(t, "1", "ipv4/conf/eth0/drop_gratuitous_arp")
+			rememberEarlierPod(t, router, own)
+			awaitNeighbour(t, router, own.Addr(), attributes(t, n.mustStartPod(t, c.conf), "net1").HardwareAddr.String())
+		})
+	}
+}
+
+func TestIPAMLeavesTheInterfaceDownIfTheCoordinatorAnnounces(t *testing.T) {
+	t.Parallel()
+	pod := nettest.New(t)
+	nettest.NewSwitch(t).Plug(t, pod, "eth0")
+	agent := newAgent(t, 200, `{"addresses": [{"prefix": "10.6.0.101/16"}]}`)
+	mustSucceed(t, runPlugin(t, "spiderpool", network("1.0.0", agent.socket, "", `,"announce":false`), environment("ADD", "CNI_NETNS="+pod.Path)...))
+	if flags := attributes(t, pod, "eth0").Flags; flags&net.FlagUp != 0 {
+		t.Errorf("the interface is %s", flags)
 	}
 }

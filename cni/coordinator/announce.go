@@ -2,53 +2,24 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 
 	"github.com/containernetworking/cni/pkg/skel"
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/cni/detect"
+	"github.com/holdfast-ipam/holdfast/cni/internal/announce"
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// maxNeighboursAsked limits the requests with which an ADD corrects the caches of neighbours.
-const maxNeighboursAsked = 256
-
-// announceAddresses announces each address of the interface, because neighbours may still cache the MAC
-// address of an earlier pod. The interface's routers and the hosts in misinformed also get a request of their
-// own, which updates them even if they ignore announcements. It does nothing on a link without carrier or ARP.
+// announceAddresses announces each address of the interface, whichever IPAM has assigned it.
 func announceAddresses(ctx context.Context, args *skel.CmdArgs, nic *link, result *current.Result, misinformed []netip.Addr) error {
 	var own []netip.Addr
 	for _, a := range nic.globalAddrs() {
 		own = append(own, a.prefix.Addr())
 	}
-	if len(own) == 0 {
-		return nil
-	}
-	neighbours := append(routersOf(result, args.IfName), misinformed...)
-	err := detect.Announce(ctx, args.Netns, args.IfName, own, neighbours[:min(len(neighbours), maxNeighboursAsked)])
-	if errors.Is(err, detect.ErrNoNeighbours) || errors.Is(err, detect.ErrNoCarrier) {
-		return nil
-	}
-	return err
-}
-
-// routersOf returns the gateways of an interface's addresses and routes in a CNI result, each once.
-func routersOf(result *current.Result, ifName string) []netip.Addr {
-	_, gateways := gatewaysFromResult(result, ifName)
-	routers := slices.Collect(maps.Values(gateways))
-	for _, r := range result.Routes {
-		if router := addrFromNetIP(r.GW); router.IsValid() {
-			routers = append(routers, router)
-		}
-	}
-	slices.SortFunc(routers, netip.Addr.Compare)
-	return slices.Compact(routers)
+	return announce.Addresses(ctx, args, own, result, misinformed)
 }
 
 // hostsThatAsked returns the neighbours of an interface whose MAC address the pod knows. Each may have asked

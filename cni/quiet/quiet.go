@@ -32,6 +32,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/cni/internal/announce"
 	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
@@ -57,6 +58,15 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 		return types.NewError(types.ErrInternal, "configure interface "+args.IfName+" of the pod", err.Error())
 	}
 	result, own := conf.prevResult, answer.Result()
+	if !answer.Machine {
+		var addrs []netip.Addr
+		for _, a := range answer.Addresses {
+			addrs = append(addrs, a.Prefix.Addr())
+		}
+		if err := announce.Addresses(ctx, args, addrs, own, nil); err != nil {
+			return types.NewError(types.ErrInternal, err.Error(), "the request is retried")
+		}
+	}
 	for _, ip := range own.IPs {
 		ip.Interface = &conf.interfaceIndex
 	}
@@ -126,7 +136,7 @@ func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResu
 	if err != nil {
 		return err
 	}
-	prepare := enableAddressAnnouncements
+	prepare := func(link *netlink.LinkAttrs) error { return announce.LaterChanges(link.Name) }
 	if answer.Machine {
 		prepare = silenceInterface
 	}

@@ -40,11 +40,3 @@ func silenceInterface(link *netlink.LinkAttrs) error {
 		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", "all", "arp_ignore"), "1"), // No other interface may answer for the address.
 		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", link.Name, "accept_ra"), "0"))
 }
-
-// enableAddressAnnouncements makes the kernel announce the interface's addresses to its neighbours when the
-// interface comes up.
-func enableAddressAnnouncements(link *netlink.LinkAttrs) error {
-	return errors.Join(
-		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", link.Name, "arp_notify"), "1"),
-		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", link.Name, "ndisc_notify"), "1"))
-}

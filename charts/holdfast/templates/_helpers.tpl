@@ -77,6 +77,7 @@ Without Multus, it also maintains Holdfast's file in a CNI directory that anothe
 {{- if and .Values.cni.coordinator (ne .Values.cni.type "ptp") -}}
 {{- $coordinator := dict "type" "coordinator" "capabilities" (dict "portMappings" true) -}}
 {{- with $ipam.ipam_unix_socket_path }}{{ $_ := set $coordinator "ipam_unix_socket_path" . }}{{ end -}}
+{{- $_ := set $ipam "announce" false -}}
 {{- $plugins = append $plugins $coordinator -}}
 {{- end -}}
 {{- $plugins = concat $plugins .Values.cni.extraPlugins -}}

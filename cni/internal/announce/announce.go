@@ -1,0 +1,72 @@
+// Package announce tells a link of a new pod's addresses, for which its neighbours may still cache the MAC address of
+// an earlier pod. The last of Holdfast's plugins in a network calls it: the coordinator, holdfast-quiet or the IPAM.
+package announce
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net/netip"
+	"slices"
+
+	"github.com/containernetworking/cni/pkg/skel"
+	current "github.com/containernetworking/cni/pkg/types/100"
+	"go4.org/netipx"
+
+	"github.com/holdfast-ipam/holdfast/cni/detect"
+	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
+)
+
+// maxNeighboursAsked limits the requests with which an ADD corrects the caches of neighbours.
+const maxNeighboursAsked = 256
+
+// Addresses sets the pod's interface up, and announces the addresses own as soon as the link passes frames. The
+// interface need not have them yet. Its routers in result, and the hosts in misinformed, also get a request of their
+// own, which updates them even if they ignore announcements.
+//
+// The function does nothing on a link without carrier or ARP. It also does nothing without a namespace or interface,
+// because some main plugins ask their IPAM first.
+func Addresses(ctx context.Context, args *skel.CmdArgs, own []netip.Addr, result *current.Result, misinformed []netip.Addr) error {
+	if len(own) == 0 {
+		return nil
+	}
+	neighbours := append(routersOf(result, args.IfName), misinformed...)
+	err := detect.Announce(ctx, args.Netns, args.IfName, own, neighbours[:min(len(neighbours), maxNeighboursAsked)])
+	for _, harmless := range []error{fs.ErrNotExist, detect.ErrNoLink, detect.ErrNoNeighbours, detect.ErrNoCarrier} {
+		if errors.Is(err, harmless) {
+			return nil
+		}
+	}
+	return err
+}
+
+// routersOf returns the gateways of an interface's addresses and of the routes in a CNI result, each once.
+func routersOf(result *current.Result, ifName string) (routers []netip.Addr) {
+	for _, ip := range result.IPs {
+		if i := ip.Interface; i != nil {
+			inRange := *i >= 0 && *i < len(result.Interfaces)
+			if !inRange || result.Interfaces[*i].Name != ifName {
+				continue
+			}
+		}
+		if router, ok := netipx.FromStdIP(ip.Gateway); ok {
+			routers = append(routers, router)
+		}
+	}
+	for _, r := range result.Routes {
+		if router, ok := netipx.FromStdIP(r.GW); ok {
+			routers = append(routers, router)
+		}
+	}
+	slices.SortFunc(routers, netip.Addr.Compare)
+	return slices.Compact(routers)
+}
+
+// LaterChanges makes the kernel announce an interface's addresses when the interface comes up again, or gets another MAC
+// address. That does not replace [Addresses]: the kernel sends at once, even if a bridge's port does not forward yet.
+// The function must run in the pod's network namespace.
+func LaterChanges(ifName string) error {
+	return errors.Join(
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", ifName, "arp_notify"), "1"),
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", ifName, "ndisc_notify"), "1"))
+}
