@@ -6,9 +6,11 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
-
-	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
+
+// driversBondName is the name of the bond that the bonding driver creates when it is loaded, unless it has the option
+// max_bonds=0.
+const driversBondName = "bond0"
 
 // bondConfig holds the settings of a network's bond.
 type bondConfig struct {
@@ -138,11 +140,20 @@ func (l links) primaryNameOf(existing *netlink.Bond) string {
 	return "none"
 }
 
-// ensureBond returns the bond, which it creates or completes if necessary. The
-// bond is up.
-func (n *nodeNetns) ensureBond(b *bondConfig, members []netlink.Link) (netlink.Link, error) {
+// isDriversBond reports whether a link is as the bonding driver creates it by itself, apart from what is on top of it.
+func (l links) isDriversBond(link netlink.Link) bool {
+	bond, ok := link.(*netlink.Bond)
+	if !ok || bond.Name != driversBondName || isUp(bond) || bond.MasterIndex != 0 {
+		return false
+	}
+	hasMembers := slices.ContainsFunc(l, func(member netlink.Link) bool { return member.Attrs().MasterIndex == bond.Index })
+	return !hasMembers && bond.Mode == netlink.BOND_MODE_BALANCE_RR && bond.Miimon == 0 && bond.ArpInterval == 0
+}
+
+// ensureBond returns the bond, which it creates or completes if necessary. The bond may be down.
+func (n *nodeNetns) ensureBond(b *bondConfig, members links, needsLinkLocal bool) (netlink.Link, error) {
 	find := func(nodeLinks links) (netlink.Link, error) { return b.findExistingWithFreshMembers(nodeLinks, members) }
-	return n.findOrCreateLink(find, func() error { return n.assembleBond(b, members) })
+	return n.findOrCreateLink(find, func() error { return n.assembleBond(b, members, needsLinkLocal) })
 }
 
 // findExistingWithFreshMembers returns the existing bond as findExisting does, after replacing members by
@@ -158,128 +169,56 @@ func (b *bondConfig) findExistingWithFreshMembers(nodeLinks links, members []net
 	return b.findExisting(nodeLinks, current)
 }
 
-// assembleBond creates the bond if it is missing, and adds missing members. After a failure, it removes a
-// bond that it has created, and sets the members that were up before up again.
-func (n *nodeNetns) assembleBond(b *bondConfig, members []netlink.Link) (err error) {
-	if err := n.checkMembersHaveNoAddresses(b, members); err != nil {
-		return err
-	}
+// assembleBond creates the bond if it is missing, and adds missing members.
+func (n *nodeNetns) assembleBond(b *bondConfig, members links, needsLinkLocal bool) error {
 	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return err
 	}
 	link := nodeLinks.byName(b.Name)
 	if link == nil {
-		if link, err = n.addBond(b, nodeLinks, members); err != nil {
+		if err := n.loadBondingDriver(nodeLinks); err != nil {
 			return err
 		}
-		defer func() {
-			if err != nil {
-				err = withCleanupError(err, n.rollBackBond(link, members))
-			}
-		}()
+		if link, err = n.addBond(b, members, needsLinkLocal); err != nil {
+			return err
+		}
 	}
 	for _, member := range members {
 		if err := n.enslave(link, member); err != nil {
 			return err
 		}
 	}
-	if nodeLinks, err = n.listLinks(); err != nil {
-		return err
-	}
-	// The options that the kernel has applied are verified before the bond goes up.
-	found, err := b.findExistingWithFreshMembers(nodeLinks, members)
-	if err != nil || found == nil {
-		return err
-	}
-	return n.setLinkUp(found)
-}
-
-// checkMembersHaveNoAddresses returns an error if an interface that is to join the bond has an IP address,
-// because it would lose its addresses and routes. Link-local and autoconfigured IPv6 addresses do not count:
-// every interface that is up has some.
-func (n *nodeNetns) checkMembersHaveNoAddresses(b *bondConfig, members []netlink.Link) error {
-	for _, member := range members {
-		if member.Attrs().MasterIndex != 0 {
-			continue
-		}
-		addrs, err := netns.Dump(func() ([]netlink.Addr, error) { return n.netlink.AddrList(member, netlink.FAMILY_ALL) })
-		if err != nil {
-			return syscallError("list the addresses of "+member.Attrs().Name, err)
-		}
-		for _, addr := range addrs {
-			if isConfiguredAddress(addr) {
-				return configError(fmt.Sprintf("%s has the address %s of this node, which it would lose in the bond %s", member.Attrs().Name, addr.IPNet, b.Name),
-					fmt.Sprintf("bond interfaces without addresses, or create the bond on the nodes yourself, with the address on it, and make %s the network's only master", b.Name))
-			}
-		}
-	}
 	return nil
 }
 
-// isConfiguredAddress reports whether an address is neither link-local nor an autoconfigured IPv6 address.
-func isConfiguredAddress(addr netlink.Addr) bool {
-	if addr.IP.IsLinkLocalUnicast() {
-		return false
+// loadBondingDriver makes the kernel load the driver, and removes the bond that the driver then creates by itself.
+func (n *nodeNetns) loadBondingDriver(before links) error {
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name = invalidName
+	_ = n.netlink.LinkAdd(netlink.NewLinkBond(attrs)) // The kernel refuses the name after it has loaded the driver.
+	after, err := n.listLinks()
+	if err != nil {
+		return err
 	}
-	// IFA_F_PERMANENT marks an address without a lifetime, which autoconfiguration never creates.
-	const permanent = 0x80
-	return addr.IP.To4() != nil || addr.Flags&permanent != 0
+	if bond := after.byName(driversBondName); before.byName(driversBondName) == nil && after.isDriversBond(bond) {
+		if err := n.netlink.LinkDel(bond); err != nil {
+			return syscallError("remove the empty "+driversBondName, err)
+		}
+	}
+	return nil
 }
 
 // addBond creates the bond, down and without members. It gets the smallest MTU of its members, because the
 // kernel applies the bond's MTU to all of them.
-func (n *nodeNetns) addBond(b *bondConfig, nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+func (n *nodeNetns) addBond(b *bondConfig, members links, needsLinkLocal bool) (netlink.Link, error) {
 	wants := *b.desired
-	wants.Name = b.Name
-	wants.MTU = slices.MinFunc(members, func(x, y netlink.Link) int { return x.Attrs().MTU - y.Attrs().MTU }).Attrs().MTU
-	if primary := nodeLinks.byName(b.primary); primary != nil {
+	wants.Name, wants.MTU, wants.Miimon = b.Name, members.smallestMTU(), b.miimonOfNewBond()
+	if primary := members.byName(b.primary); primary != nil {
 		wants.Primary = primary.Attrs().Index
 	}
-	if err := n.netlink.LinkAdd(&wants); err != nil {
+	if err := n.addLink(&wants, needsLinkLocal); err != nil {
 		return nil, syscallError(fmt.Sprintf("create the bond %s with mode %d (%s) and options %q", b.Name, b.Mode, b.desired.Mode, b.Options), err)
 	}
 	return &wants, nil
-}
-
-// enslave adds a member to the bond. The kernel accepts only interfaces that
-// are down, and sets them up.
-func (n *nodeNetns) enslave(bond, member netlink.Link) error {
-	attrs := member.Attrs()
-	if attrs.MasterIndex == bond.Attrs().Index {
-		return nil
-	}
-	if err := n.netlink.LinkSetDown(member); err != nil {
-		return syscallError("set "+attrs.Name+" down", err)
-	}
-	if err := n.netlink.LinkSetMaster(member, bond); err != nil {
-		err = syscallError(fmt.Sprintf("add %s to the bond %s", attrs.Name, bond.Attrs().Name), err)
-		return withCleanupError(err, n.restoreUpState(member))
-	}
-	return nil
-}
-
-// rollBackBond removes a newly created bond and sets its members up again. The kernel restores their MTU and
-// MAC addresses.
-func (n *nodeNetns) rollBackBond(bond netlink.Link, members []netlink.Link) error {
-	if err := n.netlink.LinkDel(bond); err != nil {
-		return syscallError("remove the bond "+bond.Attrs().Name+" again", err)
-	}
-	for _, member := range members {
-		if err := n.restoreUpState(member); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// restoreUpState sets a member up if it was up before.
-func (n *nodeNetns) restoreUpState(member netlink.Link) error {
-	if !isUp(member) {
-		return nil
-	}
-	if err := n.netlink.LinkSetUp(member); err != nil {
-		return syscallError("set "+member.Attrs().Name+" up again", err)
-	}
-	return nil
 }

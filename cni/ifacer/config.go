@@ -37,6 +37,9 @@ type networkConfig struct {
 	MainPlugin map[string]json.RawMessage `json:"mainPlugin"`
 	// Socket is the path of the agent's socket. Empty means cni.DefaultSocket.
 	Socket string `json:"ipam_unix_socket_path"`
+
+	// podInterface is what MainPlugin creates on its master.
+	podInterface podInterface
 }
 
 // Validate returns an error for a configuration that is invalid on every node.
@@ -58,6 +61,7 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 			return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 		}
 	}
+	conf.podInterface = decodePodInterface(stdin)
 	if conf.onlyChecksLink() {
 		return &conf, nil
 	}

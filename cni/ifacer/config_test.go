@@ -75,41 +75,43 @@ func bonded(mode, options string) string {
 
 func TestBadConfigurationIsRefusedWithAdvice(t *testing.T) {
 	for name, c := range map[string]struct{ conf, message, advice string }{
-		"no JSON":                {`{`, "invalid network configuration", "unexpected end"},
-		"nothing":                {`null`, `"interfaces" is empty`, `"interfaces":["ens192"]`},
-		"no interfaces":          {`{"interfaces":[],"vlanID":5}`, `"interfaces" is empty`, `"interfaces":["ens192"]`},
-		"interfaces no list":     {`{"interfaces":"e1"}`, "invalid network configuration", "interfaces"},
-		"an empty name":          {`{"interfaces":[""]}`, `interfaces[0] is ""`, "1 to 15 characters"},
-		"a path":                 {`{"interfaces":["e1","../e2"],"bond":{}}`, `interfaces[1] is "../e2"`, "without blank, slash"},
-		"a blank":                {`{"interfaces":["e 1"]}`, `"e 1"`, "without blank"},
-		"too long a name":        {`{"interfaces":["abcdefghijklmnop"]}`, "abcdefghijklmnop", "1 to 15"},
-		"an interface twice":     {`{"interfaces":["e1","e1"],"bond":{}}`, "interfaces[1] repeats e1", "once"},
-		"several without a bond": {`{"interfaces":["e1","e2"]}`, `"bond" is missing`, `"mode":1`},
-		"a bond of one":          {`{"interfaces":["e1"],"bond":{"name":"b","mode":1}}`, "two interfaces or more", `remove "bond"`},
-		"a bond named like one":  {`{"interfaces":["e1","e2"],"bond":{"name":"e2"}}`, "bond.name is e2, as is interfaces[1]", "another name"},
-		"a bad name of a bond":   {`{"interfaces":["e1","e2"],"bond":{"name":"b/0"}}`, `bond.name is "b/0"`, "without blank"},
-		"a pattern":              {`{"interfaces":["e1","e2"],"bond":{"name":"bond%d"}}`, `bond.name is "bond%d"`, "percent sign"},
-		"a mode that is none":    {bonded("7", ""), "bond.mode is 7", "4 (802.3ad)"},
-		"a negative mode":        {bonded("-1", ""), "bond.mode is -1", "1 (active-backup)"},
-		"a mode as text":         {bonded(`"active-backup"`, ""), "invalid network configuration", "bond.mode"},
-		"a VLAN too high":        {`{"interfaces":["e1"],"vlanID":4095}`, "vlanID is 4095", "1 to 4094"},
-		"a negative VLAN":        {`{"interfaces":["e1"],"vlanID":-1}`, "vlanID is -1", "1 to 4094"},
-		"a VLAN as text":         {`{"interfaces":["e1"],"vlanID":"5"}`, "invalid network configuration", "vlanID"},
-		"half a VLAN":            {`{"interfaces":["e1"],"vlanID":5.5}`, "invalid network configuration", "vlanID"},
-		"too long a VLAN name":   {`{"interfaces":["enp130s0f0np0"],"vlanID":100}`, "enp130s0f0np0.100, a name of 17 characters", "a name of 11 characters"},
-		"no option":              {bonded("1", "miimon"), `"miimon", which is not an option`, "key=value"},
-		"no value":               {bonded("1", "miimon="), `"miimon=", which is not an option`, "key=value"},
-		"an unknown option":      {bonded("1", "miimon=100;speed=9"), "speed, which is not an option", "xmit_hash_policy, primary"},
-		"the mode as an option":  {bonded("1", "mode=4"), "mode, which is not an option", "bond.mode"},
-		"an option twice":        {bonded("1", "miimon=1;miimon=2"), "miimon twice", "once"},
-		"no number":              {bonded("1", "miimon=often"), "miimon=often", "a number from 0"},
-		"too high a number":      {bonded("1", "num_grat_arp=256"), "num_grat_arp=256", "from 0 to 255"},
-		"no choice":              {bonded("2", "xmit_hash_policy=layer4"), "xmit_hash_policy=layer4", "layer2, layer3+4, layer2+3"},
-		"no choice by number":    {bonded("4", "lacp_rate=2"), "lacp_rate=2", "slow, fast"},
-		"a foreign primary":      {bonded("1", "primary=e3"), "primary=e3", "e1, e2"},
-		"a target of IPv6":       {bonded("1", "arp_interval=100;arp_ip_target=fd00::1"), "arp_ip_target=fd00::1", "IPv4"},
-		"a multicast system":     {bonded("4", "ad_actor_system=01:00:5e:00:00:01"), "ad_actor_system", "unicast"},
-		"a prevResult of none":   {`{"cniVersion":"1.0.0","interfaces":["e1"],"prevResult":{"ips":[{"address":"x"}]}}`, "prevResult", "x"},
+		"no JSON":                 {`{`, "invalid network configuration", "unexpected end"},
+		"nothing":                 {`null`, `"interfaces" is empty`, `"interfaces":["ens192"]`},
+		"no interfaces":           {`{"interfaces":[],"vlanID":5}`, `"interfaces" is empty`, `"interfaces":["ens192"]`},
+		"interfaces no list":      {`{"interfaces":"e1"}`, "invalid network configuration", "interfaces"},
+		"an empty name":           {`{"interfaces":[""]}`, `interfaces[0] is ""`, "1 to 15 characters"},
+		"a path":                  {`{"interfaces":["e1","../e2"],"bond":{}}`, `interfaces[1] is "../e2"`, "without blank, slash"},
+		"a blank":                 {`{"interfaces":["e 1"]}`, `"e 1"`, "without blank"},
+		"too long a name":         {`{"interfaces":["abcdefghijklmnop"]}`, "abcdefghijklmnop", "1 to 15"},
+		"an interface twice":      {`{"interfaces":["e1","e1"],"bond":{}}`, "interfaces[1] repeats e1", "once"},
+		"several without a bond":  {`{"interfaces":["e1","e2"]}`, `"bond" is missing`, `"mode":1`},
+		"a bond of one":           {`{"interfaces":["e1"],"bond":{"name":"b","mode":1}}`, "two interfaces or more", `remove "bond"`},
+		"a bond named like one":   {`{"interfaces":["e1","e2"],"bond":{"name":"e2"}}`, "bond.name is e2, as is interfaces[1]", "another name"},
+		"a bad name of a bond":    {`{"interfaces":["e1","e2"],"bond":{"name":"b/0"}}`, `bond.name is "b/0"`, "without blank"},
+		"a pattern":               {`{"interfaces":["e1","e2"],"bond":{"name":"bond%d"}}`, `bond.name is "bond%d"`, "percent sign"},
+		"a mode that is none":     {bonded("7", ""), "bond.mode is 7", "4 (802.3ad)"},
+		"a negative mode":         {bonded("-1", ""), "bond.mode is -1", "1 (active-backup)"},
+		"a mode as text":          {bonded(`"active-backup"`, ""), "invalid network configuration", "bond.mode"},
+		"a VLAN too high":         {`{"interfaces":["e1"],"vlanID":4095}`, "vlanID is 4095", "1 to 4094"},
+		"a negative VLAN":         {`{"interfaces":["e1"],"vlanID":-1}`, "vlanID is -1", "1 to 4094"},
+		"a VLAN as text":          {`{"interfaces":["e1"],"vlanID":"5"}`, "invalid network configuration", "vlanID"},
+		"half a VLAN":             {`{"interfaces":["e1"],"vlanID":5.5}`, "invalid network configuration", "vlanID"},
+		"too long a VLAN name":    {`{"interfaces":["enp130s0f0np0"],"vlanID":100}`, "enp130s0f0np0.100, a name of 17 characters", "a name of 11 characters"},
+		"no option":               {bonded("1", "miimon"), `"miimon", which is not an option`, "key=value"},
+		"no value":                {bonded("1", "miimon="), `"miimon=", which is not an option`, "key=value"},
+		"an unknown option":       {bonded("1", "miimon=100;speed=9"), "speed, which is not an option", "xmit_hash_policy, primary"},
+		"an option of the driver": {bonded("4", "lacp_active=off"), "lacp_active, which is not an option that Holdfast supports", "create the bond on the nodes yourself"},
+		"a value of the driver":   {bonded("1", "arp_validate=filter"), "arp_validate=filter", "the values that Holdfast supports are none, active"},
+		"the mode as an option":   {bonded("1", "mode=4"), "mode, which is not an option", "bond.mode"},
+		"an option twice":         {bonded("1", "miimon=1;miimon=2"), "miimon twice", "once"},
+		"no number":               {bonded("1", "miimon=often"), "miimon=often", "a number from 0"},
+		"too high a number":       {bonded("1", "num_grat_arp=256"), "num_grat_arp=256", "from 0 to 255"},
+		"no choice":               {bonded("2", "xmit_hash_policy=layer4"), "xmit_hash_policy=layer4", "layer2, layer3+4, layer2+3"},
+		"no choice by number":     {bonded("4", "lacp_rate=2"), "lacp_rate=2", "slow, fast"},
+		"a foreign primary":       {bonded("1", "primary=e3"), "primary=e3", "e1, e2"},
+		"a target of IPv6":        {bonded("1", "arp_interval=100;arp_ip_target=fd00::1"), "arp_ip_target=fd00::1", "IPv4"},
+		"a multicast system":      {bonded("4", "ad_actor_system=01:00:5e:00:00:01"), "ad_actor_system", "unicast"},
+		"a prevResult of none":    {`{"cniVersion":"1.0.0","interfaces":["e1"],"prevResult":{"ips":[{"address":"x"}]}}`, "prevResult", "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := parseConfig([]byte(c.conf))
@@ -174,6 +176,10 @@ func FuzzConfiguration(f *testing.F) {
 			if _, err := json.Marshal(said); err != nil {
 				t.Fatalf("%q: the error cannot be printed: %v", stdin, err)
 			}
+			return
+		}
+		BondOptionFaults(stdin)
+		if conf.onlyChecksLink() {
 			return
 		}
 		if len(conf.Interfaces) == 0 || conf.VlanID < 0 || conf.VlanID > 4094 || len(conf.vlanParentName()) > 15 || (len(conf.Interfaces) > 1) != (conf.Bond != nil) {

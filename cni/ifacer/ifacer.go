@@ -8,15 +8,25 @@
 // only checks an existing interface against the network's settings, and a DEL keeps it. An interface stays
 // until the node reboots or an administrator removes it with `ip link delete`.
 //
+// An ADD makes all checks before its first change, and undoes its changes if it cannot complete the interfaces.
+// Complete interfaces stay even if the pod is refused afterwards, as for a missing carrier: a NIC and a switch may
+// need longer than one ADD to bring a link up, and would start again at each retry.
+//
 // With the key "mainPlugin", the plugin also checks the link to which the main plugin attaches the pod. Networks
 // on a bridge need that before the main plugin changes the bridge, and networks without an IPAM have no other
 // check.
 //
 //	config.go   the network configuration
 //	options.go  the options of a bond, as text and in the kernel
+//	effect.go   the options that the kernel would refuse or ignore
+//	ensure.go   the checks and the changes of an ADD, in their order
 //	bond.go     the bond
 //	vlan.go     the VLAN interface
+//	inuse.go    what a new bond or VLAN interface would harm
+//	master.go   whether the pod's interface fits on its master
+//	change.go   the changes to the node, and how they are undone
 //	links.go    the node's interfaces
+//	uppers.go   the interfaces on top of them, also in pods
 //	uplink.go   the check of the main plugin's link
 //
 // The plugin runs for every pod. It lists the node's interfaces once, while it
@@ -32,8 +42,6 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/vishvananda/netlink"
-
-	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
 // Add implements ADD (CNI spec, section 2). It creates the network's missing
@@ -49,10 +57,14 @@ func Add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	if !conf.onlyChecksLink() {
-		if err := withNodeNetns(conf.ensureInterfaces); err != nil {
-			return err
-		}
+	switch {
+	case !conf.onlyChecksLink():
+		err = withNodeNetns(conf.ensureInterfaces)
+	case conf.podInterface.isOnNodeLink():
+		err = withNodeNetns(conf.checkMaster)
+	}
+	if err != nil {
+		return err
 	}
 	if conf.MainPlugin != nil {
 		if err := conf.guardUplink(context.Background(), args); err != nil {
@@ -97,55 +109,13 @@ func (c *networkConfig) resultForAddVerb() (types.Result, error) {
 	return result, nil
 }
 
-// ensureInterfaces creates the network's missing interfaces and sets them up.
-func (c *networkConfig) ensureInterfaces(n *nodeNetns) error {
-	// The lock excludes other plugin processes. Other programs do not take the lock, so findOrCreateLink detects
-	// their changes.
-	if err := netns.Lock(n.namespace); err != nil {
-		return syscallError("change the node's links", err)
-	}
-	defer netns.Unlock(n.namespace)
-	parent, err := c.ensureVLANParent(n)
-	if err != nil {
-		return err
-	}
-	if c.VlanID == 0 {
-		return n.setLinkUp(parent)
-	}
-	link, err := n.ensureVLAN(c.vlanOn(parent))
-	if err != nil {
-		return err
-	}
-	if err := n.setLinkUp(parent); err != nil {
-		return err
-	}
-	return n.setLinkUp(link)
-}
-
-// ensureVLANParent returns the parent of the VLAN interface: the single interface, or the bond, which it creates
-// if it is missing.
-func (c *networkConfig) ensureVLANParent(n *nodeNetns) (netlink.Link, error) {
-	nodeLinks, err := n.listLinks()
-	if err != nil {
-		return nil, err
-	}
-	members, err := c.findConfiguredLinks(nodeLinks)
-	if err != nil {
-		return nil, err
-	}
-	if c.Bond == nil {
-		return members[0], nil
-	}
-	return n.ensureBond(c.Bond, members)
-}
-
 // findConfiguredLinks returns the links that c.Interfaces names. It fails if a link is missing or is named twice.
-func (c *networkConfig) findConfiguredLinks(nodeLinks links) ([]netlink.Link, error) {
-	var members []netlink.Link
+func (c *networkConfig) findConfiguredLinks(nodeLinks links) (links, error) {
+	var members links
 	var missing []string
 	for _, name := range c.Interfaces {
 		if link := nodeLinks.byName(name); link != nil {
-			if other := links(members).byIndex(link.Attrs().Index); other != nil {
+			if other := members.byIndex(link.Attrs().Index); other != nil {
 				return nil, configError(fmt.Sprintf("\"interfaces\" has %s twice: %s is an alternative name of it", other.Attrs().Name, name), "list each interface once")
 			}
 			members = append(members, link)

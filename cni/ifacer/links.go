@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/plugins/pkg/ns"
@@ -18,7 +19,12 @@ import (
 type nodeNetns struct {
 	netlink   *netlink.Handle
 	namespace ns.NetNS
+	// undo has a function for each change of the running ADD (change.go).
+	undo []func() error
 }
+
+// invalidName is a name that no interface can have. A request for such an interface creates nothing.
+const invalidName = "/"
 
 // withNodeNetns calls do with the network namespace of the calling thread.
 func withNodeNetns(do func(*nodeNetns) error) error {
@@ -110,22 +116,16 @@ func (l links) nameOfIndex(index int) string {
 
 func isUp(link netlink.Link) bool { return link.Attrs().Flags&net.FlagUp != 0 }
 
-// setLinkUp sets a link up.
-func (n *nodeNetns) setLinkUp(link netlink.Link) error {
-	if isUp(link) {
-		return nil
-	}
-	if err := n.netlink.LinkSetUp(link); err != nil {
-		return syscallError("set "+link.Attrs().Name+" up", err)
-	}
-	return nil
+// smallestMTU returns the smallest MTU of one or more links.
+func (l links) smallestMTU() int {
+	return slices.MinFunc(l, func(x, y netlink.Link) int { return x.Attrs().MTU - y.Attrs().MTU }).Attrs().MTU
 }
 
 // syscallError returns the error of a failed system call, with advice for the user.
 func syscallError(action string, err error) error {
 	details := "the kernel's log on this node may have the reason"
 	switch {
-	case errors.Is(err, unix.EPERM):
+	case errors.Is(err, unix.EPERM) && !mayChangeLinks(): // The bonding driver also answers so for other reasons.
 		details = "the container runtime must start the plugin as root, in the network namespace of the node"
 	case errors.Is(err, unix.EOPNOTSUPP):
 		details = "the node's kernel lacks the driver (load the module 8021q for VLANs, bonding for bonds), or the type of the interface does not support this"
@@ -133,6 +133,13 @@ func syscallError(action string, err error) error {
 		details = "the node's interfaces change too often to be listed; the request is retried"
 	}
 	return types.NewError(types.ErrInternal, fmt.Sprintf("cannot %s: %s", action, err), details)
+}
+
+// mayChangeLinks reports whether the process has the capability CAP_NET_ADMIN.
+func mayChangeLinks() bool {
+	var sets [2]unix.CapUserData
+	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0])
+	return err == nil && sets[0].Effective&(1<<unix.CAP_NET_ADMIN) != 0
 }
 
 // withCleanupError appends the error of a failed cleanup to err, the error that made the cleanup necessary.

@@ -75,7 +75,7 @@ func needs(t *testing.T, n *nodeNetns, kinds ...string) {
 		}
 		err := n.netlink.LinkAdd(probe)
 		if errors.Is(err, unix.EOPNOTSUPP) {
-			t.Skipf("this kernel has no driver for links of type %s (module 8021q for vlan, bonding for bond); TestLinksOnAKernelWithVLANsAndBonds runs this test on User Mode Linux", kind)
+			t.Skipf("this kernel has no driver for links of type %s (module 8021q for vlan, bonding for bond); make kernels runs this test", kind)
 		}
 		must(t, err)
 		must(t, n.netlink.LinkDel(probe))
@@ -246,7 +246,7 @@ func TestBondThatWasLeftHalfMadeIsCompleted(t *testing.T) {
 	must(t, err)
 	members, err := conf.findConfiguredLinks(there)
 	must(t, err)
-	bond, err := n.addBond(conf.Bond, there, members)
+	bond, err := n.addBond(conf.Bond, members, false)
 	must(t, err)
 	must(t, n.enslave(bond, members[0]))
 	must(t, conf.ensureInterfaces(n))
@@ -303,11 +303,25 @@ func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 		}, "e2 has the address 10.6.0.5/16", "without addresses"},
 		"an option that the mode has not": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":0,"options":"lacp_rate=fast"}}`, func(t *testing.T, n *nodeNetns) {
 			needs(t, n, "bond")
-		}, `cannot create the bond bond0 with mode 0 (balance-rr) and options "lacp_rate=fast"`, "kernel's log"},
+		}, "lacp_rate, which has no effect in mode 0", "set bond.mode to 4"},
 		"an option that the kernel changes": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=100;updelay=150"}}`, func(t *testing.T, n *nodeNetns) {
 			needs(t, n, "bond")
 			must(t, n.netlink.LinkSetUp(n.link(t, "e2")))
-		}, "has updelay=100, and the network wants updelay=150", "the same settings for bond0"},
+		}, "updelay=150, which the kernel would round down", "a multiple of miimon"},
+		"a member of another type": {`{"interfaces":["e1","lo"],"bond":{}}`, nil, "e1 is of type ether and lo of type loopback", "one type"},
+		"the VLAN of another interface, for a new bond": {bonded100, func(t *testing.T, n *nodeNetns) {
+			n.addVLAN(t, "e3.100", "e3", 100)
+		}, "already has VLAN 100 as e3.100", "the same master"},
+		"an MTU above the master's": {`{"interfaces":["e1"],"vlanID":100,"mainPlugin":{"type":"macvlan","master":"e1.100","mtu":9000}}`, nil,
+			"the MTU 9000, and its master e1.100 only 1500", "lower the network's mtu"},
+		"a master in a bond": {`{"interfaces":["e1"],"mainPlugin":{"type":"ipvlan","master":"e1"}}`, func(t *testing.T, n *nodeNetns) {
+			n.addBondOf(t, "other", netlink.BOND_MODE_802_3AD, "e1", "e2")
+		}, "e1 belongs to other", "make other the network's master"},
+		"an empty bond0 with an address": {bondedOnly, func(t *testing.T, n *nodeNetns) {
+			needs(t, n, "bond")
+			must(t, n.netlink.LinkAdd(netlink.NewLinkBond(netlink.LinkAttrs{Name: "bond0"})))
+			n.addAddress(t, "bond0", "10.6.0.5/16")
+		}, "has mode 0 (balance-rr)", "choose another name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, n := newNode(t)

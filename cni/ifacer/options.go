@@ -26,6 +26,9 @@ type bondOption struct {
 // primaryOptionKey is the key of the bonding option that names the bond's preferred member.
 const primaryOptionKey = "primary"
 
+// ownBondAdvice tells the user how to get a setting of the driver that the plugin does not support.
+const ownBondAdvice = "for others, create the bond on the nodes yourself, and make it the network's only master"
+
 // supportedBondOptions returns all bonding options by name, except primary.
 func supportedBondOptions() map[string]bondOption {
 	const u32, u16 = 1<<31 - 1, 1<<16 - 1
@@ -85,7 +88,7 @@ func enumOption[T ~int](names map[string]T, field func(*netlink.Bond) *T) bondOp
 			n, err := strconv.Atoi(value)
 			if err != nil || !slices.Contains(slices.Collect(maps.Values(names)), T(n)) {
 				byNumber := func(a, b string) int { return int(names[a]) - int(names[b]) }
-				return fmt.Errorf("want one of %s", strings.Join(slices.SortedFunc(maps.Keys(names), byNumber), ", "))
+				return fmt.Errorf("the values that Holdfast supports are %s; %s", strings.Join(slices.SortedFunc(maps.Keys(names), byNumber), ", "), ownBondAdvice)
 			}
 			*field(b) = T(n)
 			return nil
@@ -160,7 +163,7 @@ func (b *bondConfig) parseOptions(interfaces []string) error {
 		}
 		option, ok := options[key]
 		if !ok {
-			return configError(fmt.Sprintf("bond.options has %s, which is not an option of the bonding driver", key), unknownOptionAdvice(key, options))
+			return configError(fmt.Sprintf("bond.options has %s, which is not an option that Holdfast supports", key), unknownOptionAdvice(key, options))
 		}
 		if err := option.set(b.desired, value); err != nil {
 			return configError(fmt.Sprintf("bond.options has %s=%s", key, value), err.Error())
@@ -173,5 +176,5 @@ func unknownOptionAdvice(key string, options map[string]bondOption) string {
 	if key == "mode" {
 		return "set the mode in bond.mode, as a number: " + describeBondModes()
 	}
-	return "known are " + strings.Join(append(slices.Sorted(maps.Keys(options)), primaryOptionKey), ", ")
+	return "supported are " + strings.Join(append(slices.Sorted(maps.Keys(options)), primaryOptionKey), ", ") + "; " + ownBondAdvice
 }

@@ -65,11 +65,11 @@ func (v vlanConfig) checkLinkMatches(link netlink.Link, nodeLinks links) error {
 
 // ensureVLAN returns the VLAN interface, which it creates if it is missing. The kernel gives a new VLAN
 // interface the MTU of its parent.
-func (n *nodeNetns) ensureVLAN(v vlanConfig) (netlink.Link, error) {
+func (n *nodeNetns) ensureVLAN(v vlanConfig, needsLinkLocal bool) (netlink.Link, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex = v.name, v.parent.Attrs().Index
 	return n.findOrCreateLink(v.findExisting, func() error {
-		err := n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: v.id, VlanProtocol: netlink.VLAN_PROTOCOL_8021Q})
+		err := n.addLink(&netlink.Vlan{LinkAttrs: attrs, VlanId: v.id, VlanProtocol: netlink.VLAN_PROTOCOL_8021Q}, needsLinkLocal)
 		if err != nil {
 			return syscallError(fmt.Sprintf("create VLAN %d of %s", v.id, v.parent.Attrs().Name), err)
 		}

@@ -70,7 +70,7 @@ func TestWrongNetworkIsRefusedWithTheFieldAndAdvice(t *testing.T) {
 		{`{cniType: macvlan, macvlan: {master: [a, b], bond: {name: a-long-bond0, mode: 1}, vlanID: 1000}}`, "would be a-long-bond0.1000", "a name of 10 characters"},
 		{`{cniType: macvlan, macvlan: {master: [a, b], bond: {name: b, mode: 1}}}`, "bond.name is b, as is interfaces[1]", "another name"},
 		{`{cniType: macvlan, macvlan: {master: [a, b], bond: {name: c, mode: 9}}}`, "spec.macvlan cannot be made on a node: bond.mode is 9", "4 (802.3ad)"},
-		{`{cniType: macvlan, macvlan: {master: [a, b], bond: {name: c, mode: 1, options: speed=9}}}`, "bond.options has speed", "known are ad_actor_sys_prio"},
+		{`{cniType: macvlan, macvlan: {master: [a, b], bond: {name: c, mode: 1, options: speed=9}}}`, "bond.options has speed", "supported are ad_actor_sys_prio"},
 		{`{cniType: vlan, vlan: {master: [a, b], bond: {name: c, mode: 1, options: primary=d}}}`, "spec.vlan cannot be made on a node: bond.options has primary=d", "use one of a, b"},
 
 		{`{cniType: sriov, sriov: {resourceName: ""}}`, "spec.sriov.resourceName is empty", "like spidernet.io/sriov1"},
