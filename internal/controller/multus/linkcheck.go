@@ -10,15 +10,18 @@ import (
 // result of [pluginsForCNIType].
 //
 // A network without an IPAM has no other check. On a Linux bridge, the check has to precede the main plugin,
-// which would create a missing bridge and lower the MTU of an existing one.
+// which would create a missing bridge and lower the MTU of an existing one. The plugin vlan fails for a node's second
+// pod before it calls the IPAM, and names no cause. Other networks get no further plugin: it would delay each pod, and
+// multi-networkpolicy judges a network by its first one.
 func addLinkChecks(spec *v2beta1.MultusConfigSpec, plugins []any) []any {
-	needsCheck := spec.DisableIPAM || spec.Bridge != nil
-	if !needsCheck || spec.SinglePlugin {
-		return plugins
-	}
 	if ifacer, ok := plugins[0].(ifacerPlugin); ok {
 		ifacer.MainPlugin = plugins[1]
 		return append([]any{ifacer}, plugins[1:]...)
+	}
+	takesVLAN := spec.Vlan != nil && spec.Vlan.VlanMode != "auto"
+	needsCheck := spec.DisableIPAM || spec.Bridge != nil || takesVLAN
+	if !needsCheck || spec.SinglePlugin {
+		return plugins
 	}
 	// Plugins of earlier releases ignore mainPlugin and need an interface. They leave lo as it is.
 	check := ifacerPlugin{Type: "ifacer", Interfaces: []string{"lo"}, MainPlugin: plugins[0]}

@@ -12,6 +12,10 @@ import (
 func TestEachNetworkHasAPluginThatChecksItsLink(t *testing.T) {
 	for spec, want := range map[string]string{
 		`cniType: macvlan, macvlan: {master: [a]}`:                                           "macvlan",
+		`cniType: ipvlan, ipvlan: {master: [a]}`:                                             "ipvlan",
+		`cniType: ipvlan, ipvlan: {master: [a], vlanID: 7}`:                                  "ifacer(ipvlan) ipvlan",
+		`cniType: vlan, vlan: {master: [a], vlanID: 7}`:                                      "ifacer(vlan) vlan",
+		`cniType: vlan, vlan: {master: [a], vlanID: 7}, singlePlugin: true`:                  "",
 		`cniType: bridge, bridge: {name: a}`:                                                 "ifacer(bridge) bridge holdfast-quiet(bridge)",
 		`disableIPAM: true, cniType: bridge, bridge: {name: a}`:                              "ifacer(bridge) bridge ifacer(bridge)",
 		`disableIPAM: true, cniType: ovs, ovs: {bridge: a}`:                                  "ifacer(ovs) ovs ifacer(ovs)",

@@ -1,6 +1,6 @@
 // Package multus renders each SpiderMultusConfig into a NetworkAttachmentDefinition ("definition" for short),
 // which Multus reads. render.go builds the CNI configuration, validate.go rejects configurations that cannot
-// work, and this file reconciles the objects.
+// work, options.go finds options of a bond that have no effect, and this file reconciles the objects.
 package multus
 
 import (

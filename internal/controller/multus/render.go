@@ -76,7 +76,8 @@ func Render(smc *v2beta1.SpiderMultusConfig) (RenderedNetworkAttachment, error) 
 		d.Config, err = renderSinglePlugin(list, plugins)
 		return d, err
 	}
-	list.Plugins = plugins
+	// The CHECK of the plugin bridge fails without an IPAM of its own.
+	list.Plugins, list.DisableCheck = plugins, smc.Spec.Bridge != nil
 	d.Config, err = marshalCompactJSON(list)
 	return d, err
 }
@@ -164,6 +165,7 @@ type cniConfigList struct {
 	CNIVersion         string `json:"cniVersion"`
 	Name               string `json:"name"`
 	AllowPersistentIPs bool   `json:"allowPersistentIPs,omitempty"`
+	DisableCheck       bool   `json:"disableCheck,omitempty"`
 	Plugins            []any  `json:"plugins,omitempty"`
 }
 
@@ -196,16 +198,20 @@ func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource s
 		}
 		plugins = append(plugins, json.RawMessage(text))
 	}
-	wantsCoordinator := spec.EnableCoordinator == nil || *spec.EnableCoordinator
-	// A bridge network gets no coordinator: that plugin moves the interface's routes out of the main table,
-	// where KubeVirt needs them.
-	if spec.Bridge == nil && !spec.SinglePlugin && wantsCoordinator {
+	if hasCoordinator(spec) {
 		plugins = append(plugins, buildCoordinatorConf(spec.Coordinator))
 	}
 	if spec.SRIOV != nil && spec.SRIOV.MTU > 0 {
 		plugins = append(plugins, tuningPlugin{Type: "tuning", MTU: spec.SRIOV.MTU})
 	}
 	return plugins, resource, nil
+}
+
+// hasCoordinator reports whether a network's plugins include the coordinator. A bridge network has none: that plugin
+// moves the interface's routes out of the main table, where KubeVirt needs them.
+func hasCoordinator(spec *v2beta1.MultusConfigSpec) bool {
+	wantsCoordinator := spec.EnableCoordinator == nil || *spec.EnableCoordinator
+	return wantsCoordinator && spec.Bridge == nil && !spec.SinglePlugin
 }
 
 type typeOnlyPlugin struct {
@@ -280,6 +286,8 @@ type ipamConf struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool,omitempty"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool,omitempty"`
 	MatchMasterSubnet bool     `json:"match_master_subnet,omitempty"`
+	// Announce is false if the coordinator announces the addresses, and otherwise nil.
+	Announce *bool `json:"announce,omitempty"`
 }
 
 // buildIPAMConf returns the ipam section of a plugin's configuration. It returns nil, which omits the
@@ -289,6 +297,10 @@ func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) 
 		return nil
 	}
 	conf := &ipamConf{Type: "spiderpool"}
+	// The mode that turns the coordinator off is spelled "disable" or "disabled".
+	if hasCoordinator(spec) && !strings.HasPrefix(buildCoordinatorConf(spec.Coordinator).Mode, "disable") {
+		conf.Announce = new(false)
+	}
 	if pools != nil {
 		conf.DefaultIPv4Pools, conf.DefaultIPv6Pools = pools.IPv4, pools.IPv6
 		isSRIOV := spec.CNIType == v2beta1.CNITypeSRIOV || spec.CNIType == v2beta1.CNITypeIBSRIOV

@@ -1,7 +1,6 @@
 package multus
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,10 +25,7 @@ func CheckNamespaceMayChangeNodes(smc *v2beta1.SpiderMultusConfig, trustedNamesp
 // findFieldAffectingNodes returns the first field of a spec that changes the nodes, and a description of its
 // effect. Both are empty for a network that only creates interfaces in pods.
 func findFieldAffectingNodes(spec *v2beta1.MultusConfigSpec) (field, effect string) {
-	sub := cmp.Or(spec.Macvlan, spec.IPvlan)
-	if spec.Vlan != nil {
-		sub = &spec.Vlan.SubInterface
-	}
+	sub := SubInterfaceOf(spec)
 	switch {
 	case isCustomNetwork(spec):
 		return "cniType", "custom runs any CNI plugin as root on the nodes"

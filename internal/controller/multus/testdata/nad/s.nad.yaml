@@ -1,4 +1,4 @@
 name: s
 annotations:
   k8s.v1.cni.cncf.io/resourceName: "spidernet.io/sriov1"
-config: '{"cniVersion":"0.3.1","name":"s","plugins":[{"vlan":100,"min_tx_rate":0,"max_tx_rate":0,"type":"sriov","ipam":{"type":"spiderpool"}},{"type":"rdma"},{"txQueueLen":0,"tunePodRoutes":true,"mode":"auto","type":"coordinator","capabilities":{"portMappings":true}},{"type":"tuning","mtu":8000}]}'
+config: '{"cniVersion":"0.3.1","name":"s","plugins":[{"vlan":100,"min_tx_rate":0,"max_tx_rate":0,"type":"sriov","ipam":{"type":"spiderpool","announce":false}},{"type":"rdma"},{"txQueueLen":0,"tunePodRoutes":true,"mode":"auto","type":"coordinator","capabilities":{"portMappings":true}},{"type":"tuning","mtu":8000}]}'
