@@ -80,6 +80,8 @@ func TestAPIServer(t *testing.T) {
 		{"NetworkThatWasNeverRenderedCanBeRenamed", s.rename},
 		{"NetworkGrowsPoolByPool", s.growth},
 		{"FieldWithoutEffectIsAWarning", s.warnings},
+		{"WhatLinuxCannotDoIsAWarning", s.linkWarnings},
+		{"BondOptionWithoutEffectIsRefusedUnlessItIsStored", s.bondOptions},
 		{"ValueOfAnotherTypeIsOneFault", s.types},
 		{"ValueOfAnotherTypeInANetworkIsOneFault", s.networkTypes},
 		{"RangeOfASpreadsheetIsOneFault", s.spreadsheet},

@@ -6,6 +6,8 @@
 // A SpiderSubnet is the frame of the pools with its network. subnet.go has its rules, member.go has what follows
 // for its pools, and automatic.go has the rules for the pools that the controller writes.
 //
+// links.go judges a network by what Linux can do with the links of a node.
+//
 // [ValidatePool], [ValidateSubnet], [AddressesRemovedFromPool], [ValidateReservedIP], [ValidateMultusConfig],
 // [PoolDefaultsPatch], [MembershipPatch] and the like are pure functions of objects. The handler from
 // [NewHandler] fetches the related objects with quorum reads, and then uses these functions to answer the API

@@ -433,7 +433,11 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 	if h.reader.isEmptyDefinition(ctx, definition) {
 		definition = nil // The controller adopts the definition, so there is no reason to warn.
 	}
-	return verdict{errs, multusConfigWarnings(is, definition)}, nil
+	warnings := multusConfigWarnings(is, definition)
+	if specChanged && len(errs) == 0 {
+		warnings = append(warnings, h.linkWarnings(ctx, is)...)
+	}
+	return verdict{errs, warnings}, nil
 }
 
 // fetchNetworkAttachmentDefinition returns the metadata of the NetworkAttachmentDefinition whose name the

@@ -36,7 +36,7 @@ func multusConfigErrors(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.Sp
 	// the new network as soon as that object is gone.
 	staying := slices.DeleteFunc(slices.Clone(others), func(o v2beta1.SpiderMultusConfig) bool { return o.DeletionTimestamp != nil })
 	if was == nil {
-		return firstErrorPerField(errorsForNewFaults(slices.Concat(emptyNetworkNameFaults(is), networkNameFaults(is, staying, definition), faultsFromMultusConfigCheck(is, render)), nil))
+		return firstErrorPerField(errorsForNewFaults(slices.Concat(emptyNetworkNameFaults(is), networkNameFaults(is, staying, definition), faultsFromMultusConfigCheck(is, render), bondOptionFaults(is)), nil))
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) && maps.Equal(is.Annotations, was.Annotations) {
 		return nil
@@ -52,7 +52,8 @@ func multusConfigErrors(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.Sp
 			"the NetworkAttachmentDefinition of this SpiderMultusConfig is called %q and keeps the name, because pods may name it: create another SpiderMultusConfig for the name %q",
 			was.DefinitionName(), is.DefinitionName())))
 	}
-	return firstErrorPerField(append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, render), faultsFromMultusConfigCheck(was, render))...))
+	errs = append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, render), faultsFromMultusConfigCheck(was, render))...)
+	return firstErrorPerField(append(errs, errorsForNewFaults(bondOptionFaults(is), bondOptionFaults(was))...))
 }
 
 // firstErrorPerField keeps only the first error of each field. Otherwise an invalid name would be reported
