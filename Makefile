@@ -112,6 +112,42 @@ e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which
 	@mkdir -p $(RESULTS)
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/e2e.json -- -tags e2e -vet=off -count 1 -p 1 -timeout 3h $(if $(SHORT),-short) ./e2e
 
+# tools/guest boots the kernels of these suites of Debian: the oldest and the newest one that it offers.
+SUITES ?= $(if $(SHORT),bookworm,bullseye trixie-backports)
+GUEST_PLUGINS := $(BUILD)/_guest-plugins
+IN_GUEST = HOLDFAST_PLUGINS=$(GUEST_PLUGINS) $(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/$@-$$suite$${run:-}.json -- \
+  -exec "$(CURDIR)/tools/guest $(BUILD)/_kernels/$$suite" -tags e2e -vet=off -ldflags='-s -w' -count 1 -p 1 -parallel 4
+SHORT_KERNELS := WholeNetworks/(macvlan-on-802.3ad|ipvlan-on-active-backup|^vlan-on-nic|bridge)|UnderLoad/^bridge$$|TestBondTakesNoNICThatCarriesTheNodesVLAN
+
+.PHONY: kernels kernels-plugins guest-plugins
+kernels: $(BIN)/gotestsum guest-plugins ## VLANs, bonds and SR-IOV on Debian's oldest and newest kernel, in QEMU (as root; SHORT=yes: four networks on Debian 12's kernel; SUITES=trixie, RUN=Bond select)
+	@mkdir -p $(RESULTS); failed=0; guests=()
+	for suite in $(SUITES); do tools/debian-kernel $$suite $(BUILD)/_kernels/$$suite; done
+	on_kernel() {
+	  local suite=$$1 failed=0 run=
+	  echo "Linux $$(basename $(BUILD)/_kernels/$$suite/lib/modules/*)"
+	  $(IN_GUEST) -timeout 60m -run '$(or $(RUN),$(if $(SHORT),$(SHORT_KERNELS)))' ./e2e/kernels || failed=1
+	  run=-packages
+	  $(IN_GUEST) -timeout 60m -run '$(RUN)' ./cni/ifacer $(if $(SHORT),,./cni/detect) || failed=1
+	  return $$failed
+	}
+	for suite in $(SUITES); do { on_kernel $$suite 2>&1 | sed -u "/./!d; s/^/$$suite: /"; } & guests+=($$!); done
+	for guest in "$${guests[@]}"; do wait $$guest || failed=1; done
+	exit $$failed
+
+kernels-plugins: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver guest-plugins ## the tests of cmd/holdfast-cni on Debian's oldest kernel, in QEMU (as root)
+	@mkdir -p $(RESULTS); suite=$(firstword $(SUITES))
+	tools/debian-kernel $$suite $(BUILD)/_kernels/$$suite
+	$(IN_GUEST) -timeout 60m -run '$(RUN)' ./cmd/holdfast-cni
+
+# A guest is too slow to compile. The tests of cmd/holdfast-cni expect this version.
+guest-plugins:
+	@tools/debian-packages
+	mkdir -p $(GUEST_PLUGINS)
+	go build -ldflags "-s -w -X main.version=v1.2.3" -o $(GUEST_PLUGINS)/ ./cmd/holdfast-cni
+	for name in spiderpool coordinator ifacer holdfast-quiet; do ln -f $(GUEST_PLUGINS)/holdfast-cni $(GUEST_PLUGINS)/$$name; done
+	go -C kind/programs build -ldflags "-s -w" -o $(GUEST_PLUGINS)/ github.com/containernetworking/plugins/plugins/{main/{bridge,host-device,ipvlan,macvlan,vlan},meta/portmap}
+
 .PHONY: kind-test
 kind-test: $(BIN)/gotestsum kind-up ## where kind/up gets its images from, with registries on loopback (as root, 5 min)
 	@mkdir -p $(RESULTS)

@@ -11,6 +11,8 @@ import (
 // change is how a checkout differs from an earlier commit.
 type change struct {
 	base string
+	// files are the changed files, without pages.
+	files []string
 	// packages are those of the main module with a changed file, such as ./lease.
 	packages []string
 }
@@ -30,7 +32,8 @@ func readChange(ctx context.Context, dir, revision string) (c change, err error)
 	}
 	const relativeDir = `{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}`
 	tested, err := output(ctx, dir, "go", "list", "-e", "-find", "-f", relativeDir, "./...")
-	c.packages = touched(strings.Fields(tested), append(changed, added...))
+	c.files = slices.DeleteFunc(append(changed, added...), isPage)
+	c.packages = touched(strings.Fields(tested), c.files)
 	return c, err
 }
 
@@ -51,7 +54,7 @@ func findBase(ctx context.Context, dir, revision string) (string, error) {
 // touched returns the packages of some files. A file in a folder without tests, such as testdata, counts for
 // the nearest package above it.
 func touched(packages, files []string) (some []string) {
-	for _, file := range slices.DeleteFunc(files, isPage) {
+	for _, file := range files {
 		for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
 			if slices.Contains(packages, "./"+dir) {
 				some = append(some, "./"+dir)

@@ -60,7 +60,17 @@ func ciPlan(c change) plan {
 		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")),
 		makes("mutants", "mutants", "MOST=4", base))
 	p.beside = append(p.beside, makes("verify", "verify"), makes("model", "model", "SHORT=yes"))
+	if slices.ContainsFunc(c.files, affectsLinks) {
+		// A guest's clock counts instructions, so it can run in the background.
+		p.beside = append(p.beside, makes("kernels", "kernels", "SHORT=yes"))
+	}
 	return p
+}
+
+// affectsLinks reports whether a file is part of the plugins, of the rendering of networks, or of their tests in guests.
+func affectsLinks(file string) bool {
+	prefixes := []string{"cni/", "cmd/holdfast-cni/", "internal/controller/multus/", "internal/linktest/", "e2e/kernels/", "tools/guest", "tools/debian-kernel"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
 }
 
 // soakParts returns all checks that there are. Each part takes less than partLimit on two cores, and needs no
@@ -77,6 +87,8 @@ func soakParts(seed uint32) []part {
 		makes("model", "model"),
 		makes("fuzz", "fuzz", "TIME=20s"),
 		makes("crash", "crash", "MINUTES=4", from),
+		makes("kernels", "kernels"),
+		makes("kernels-plugins", "kernels-plugins"),
 	}
 	for _, share := range shares(3) {
 		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share))

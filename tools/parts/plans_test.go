@@ -37,6 +37,14 @@ func TestCIHasAllOfTestAndTheRaceDetectorForTheChange(t *testing.T) {
 	}
 }
 
+func TestCIBootsAKernelOnlyIfTheChangeAffectsLinks(t *testing.T) {
+	for file, want := range map[string]bool{"cni/internal/uplink/mtu.go": true, "tools/guest": true, "lease/claim.go": false} {
+		if got := slices.Contains(namesOf(ciPlan(change{files: []string{file}}).all()), "kernels"); got != want {
+			t.Errorf("after a change of %s, CI has the part kernels: %t, want %t", file, got, want)
+		}
+	}
+}
+
 // A target that writes results is a check.
 func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 	text, err := os.ReadFile("../../Makefile")
@@ -47,7 +55,7 @@ func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 	for _, rule := range regexp.MustCompile(`(?m)^([a-z0-9-]+):.*\n((?:\t.*\n)*)`).FindAllStringSubmatch(string(text), -1) {
 		recipes[rule[1]] = rule[2]
 	}
-	for _, p := range append(ciPlan(change{}).all(), soakParts(0)...) {
+	for _, p := range append(ciPlan(change{files: []string{"cni/ipam.go"}}).all(), soakParts(0)...) {
 		if _, ok := recipes[p.make[0]]; !ok {
 			t.Errorf("the Makefile has no target %s", p.make[0])
 		}
