@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"net/netip"
 	"slices"
 
 	"github.com/containernetworking/cni/pkg/skel"
@@ -43,11 +42,7 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, answer *AddResul
 	}); err != nil || leavesAnnouncingToCoordinator(args.StdinData) {
 		return err
 	}
-	var own []netip.Addr
-	for _, a := range answer.Addresses {
-		own = append(own, a.Prefix.Addr())
-	}
-	return announce.Addresses(ctx, args, own, answer.Result(), nil)
+	return announce.Result(ctx, args, answer.Result())
 }
 
 // leavesAnnouncingToCoordinator reports whether a configuration has "announce": false in its section "ipam". The

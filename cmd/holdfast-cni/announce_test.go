@@ -43,6 +43,21 @@ func TestGatewayThatIgnoresAnnouncementsLearnsOfAMovedPod(t *testing.T) {
 	}
 }
 
+// The network's IPAM leaves the announcement to the coordinator, because it does not know the SpiderCoordinator.
+func TestCoordinatorThatTheClusterHasTurnedOffStillAnnounces(t *testing.T) {
+	t.Parallel()
+	networks, lan := nets{lan4, lan6}, nettest.NewSwitch(t)
+	router, node := deafHost(t, lan, networks.at(1)...), newMachine(t, lan, "", networks.at(11)...)
+	node.agent = newAgent(t, 200, `{"mode":"disabled"}`)
+	p := node.pod(t, "a3")
+	p.underlay(t, networks, 101)
+	rememberEarlierPod(t, router, networks.at(101)...)
+	p.add(t, "eth0", "")
+	for _, a := range networks.at(101) {
+		awaitNeighbour(t, router, a.Addr(), macOf(t, p.Namespace))
+	}
+}
+
 // A client that keeps trying finds the new pod before the coordinator has changed the MAC address.
 func TestHostThatAskedBeforeTheMACPrefixWasAppliedLearnsTheFinalAddress(t *testing.T) {
 	t.Parallel()

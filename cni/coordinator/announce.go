@@ -22,6 +22,19 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, nic *link, resul
 	return announce.Addresses(ctx, args, own, result, misinformed)
 }
 
+// announceIfDisabledByCluster announces the interface's addresses if only the SpiderCoordinator has turned the plugin
+// off. The network's IPAM cannot know that, and has left the announcement to this plugin.
+func (c *networkConfig) announceIfDisabledByCluster(ctx context.Context, args *skel.CmdArgs) error {
+	if c.Mode == modeDisabled {
+		return nil
+	}
+	result, err := current.NewResultFromResult(c.PrevResult)
+	if err != nil {
+		return fmt.Errorf("decode prevResult: %w", err)
+	}
+	return announce.Result(ctx, args, result)
+}
+
 // hostsThatAsked returns the neighbours of an interface whose MAC address the pod knows. Each may have asked
 // for the pod's address, and has cached the interface's present MAC address then.
 func hostsThatAsked(pod *netnsHandle, nic netlink.Link) (hosts []netip.Addr, err error) {

@@ -35,6 +35,9 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 		return err
 	}
 	if s == nil {
+		if err := conf.announceIfDisabledByCluster(ctx, args); err != nil {
+			return toCNIError(err)
+		}
 		return types.PrintResult(conf.PrevResult, conf.CNIVersion)
 	}
 	result, err := conf.connectPodToNode(ctx, s, args)

@@ -59,11 +59,7 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	result, own := conf.prevResult, answer.Result()
 	if !answer.Machine {
-		var addrs []netip.Addr
-		for _, a := range answer.Addresses {
-			addrs = append(addrs, a.Prefix.Addr())
-		}
-		if err := announce.Addresses(ctx, args, addrs, own, nil); err != nil {
+		if err := announce.Result(ctx, args, own); err != nil {
 			return types.NewError(types.ErrInternal, err.Error(), "the request is retried")
 		}
 	}

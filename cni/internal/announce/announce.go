@@ -40,15 +40,31 @@ func Addresses(ctx context.Context, args *skel.CmdArgs, own []netip.Addr, result
 	return err
 }
 
+// Result calls [Addresses] for the addresses that a CNI result has for the pod's interface.
+func Result(ctx context.Context, args *skel.CmdArgs, result *current.Result) error {
+	var own []netip.Addr
+	for _, ip := range configurationsOf(result, args.IfName) {
+		if addr, ok := netipx.FromStdIP(ip.Address.IP); ok {
+			own = append(own, addr)
+		}
+	}
+	return Addresses(ctx, args, own, result, nil)
+}
+
+// configurationsOf returns the addresses of a CNI result that name the interface, or none.
+func configurationsOf(result *current.Result, ifName string) []*current.IPConfig {
+	return slices.DeleteFunc(slices.Clone(result.IPs), func(ip *current.IPConfig) bool {
+		if ip.Interface == nil {
+			return false
+		}
+		inRange := *ip.Interface >= 0 && *ip.Interface < len(result.Interfaces)
+		return !inRange || result.Interfaces[*ip.Interface].Name != ifName
+	})
+}
+
 // routersOf returns the gateways of an interface's addresses and of the routes in a CNI result, each once.
 func routersOf(result *current.Result, ifName string) (routers []netip.Addr) {
-	for _, ip := range result.IPs {
-		if i := ip.Interface; i != nil {
-			inRange := *i >= 0 && *i < len(result.Interfaces)
-			if !inRange || result.Interfaces[*i].Name != ifName {
-				continue
-			}
-		}
+	for _, ip := range configurationsOf(result, ifName) {
 		if router, ok := netipx.FromStdIP(ip.Gateway); ok {
 			routers = append(routers, router)
 		}
