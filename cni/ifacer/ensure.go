@@ -34,6 +34,10 @@ func (c *networkConfig) ensureInterfaces(n *nodeNetns) error {
 	if err := c.completeInterfaces(n, has); err != nil {
 		return withCleanupError(err, n.undoChanges())
 	}
+	// The lock is still held, so pods that start at the same time wait too.
+	if wasDown := has.parent == nil || !isUp(has.parent); wasDown && c.Bond != nil && c.Bond.desired.Mode == netlink.BOND_MODE_802_3AD {
+		n.awaitLACP(has.members)
+	}
 	return nil
 }
 

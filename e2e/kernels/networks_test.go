@@ -79,6 +79,9 @@ func wholeNetwork(t *testing.T, cniType string, u uplink) {
 	l.remember(l.peer, first.addrs)
 	l.remember(l.router, first.addrs)
 	moved := b.start(db)
+	if u.lag == "802.3ad" {
+		b.switchReceivesOn("e1", "e2")
+	}
 	if !slices.Equal(moved.addrs, first.addrs) {
 		t.Fatalf("the pod has moved from %s to %s", first.addrs, moved.addrs)
 	}
@@ -130,6 +133,19 @@ func TestIdleIPvlanPodIsReachedWhenItsBondReturnsToThePrimary(t *testing.T) {
 			a.plugCable("e1")
 			a.awaitActiveNIC("e1")
 			l.reaches("the peer reaches the pod through e1 again", l.peer, four)
+		})
+	}
+}
+
+// switchReceivesOn fails the test if the switch's bond would drop a frame of one of the node's NICs now.
+func (n *node) switchReceivesOn(nics ...string) {
+	n.t.Helper()
+	for _, nic := range nics {
+		n.change(n.sw, n.port(nic), func(port netlink.Link) error {
+			if member, ok := port.Attrs().Slave.(*netlink.BondSlave); !ok || member.State != netlink.BondStateActive {
+				return fmt.Errorf("the pod has started, and the switch drops the frames of %s: its port is %+v", nic, member)
+			}
+			return nil
 		})
 	}
 }
