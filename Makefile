@@ -127,18 +127,21 @@ kernels: $(BIN)/gotestsum guest-plugins ## VLANs, bonds and SR-IOV on Debian's o
 	  local suite=$$1 failed=0 run=
 	  echo "Linux $$(basename $(BUILD)/_kernels/$$suite/lib/modules/*)"
 	  $(IN_GUEST) -timeout 60m -run '$(or $(RUN),$(if $(SHORT),$(SHORT_KERNELS)))' ./e2e/kernels || failed=1
-	  run=-packages
-	  $(IN_GUEST) -timeout 60m -run '$(RUN)' ./cni/ifacer $(if $(SHORT),,./cni/detect) || failed=1
+	  $(if $(SHORT),run=-packages; $(IN_GUEST) -timeout 60m -run '$(RUN)' ./cni/ifacer || failed=1)
 	  return $$failed
 	}
 	for suite in $(SUITES); do { on_kernel $$suite 2>&1 | sed -u "/./!d; s/^/$$suite: /"; } & guests+=($$!); done
 	for guest in "$${guests[@]}"; do wait $$guest || failed=1; done
 	exit $$failed
 
-kernels-plugins: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver guest-plugins ## the tests of cmd/holdfast-cni on Debian's oldest kernel, in QEMU (as root)
-	@mkdir -p $(RESULTS); suite=$(firstword $(SUITES))
-	tools/debian-kernel $$suite $(BUILD)/_kernels/$$suite
-	$(IN_GUEST) -timeout 60m -run '$(RUN)' ./cmd/holdfast-cni
+kernels-plugins: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver guest-plugins ## the tests of cni/ifacer and cni/detect on the same kernels, and those of cmd/holdfast-cni on the oldest (as root)
+	@mkdir -p $(RESULTS); failed=0; oldest=./cmd/holdfast-cni
+	for suite in $(SUITES); do
+	  tools/debian-kernel $$suite $(BUILD)/_kernels/$$suite
+	  $(IN_GUEST) -timeout 60m -run '$(RUN)' ./cni/ifacer ./cni/detect $$oldest || failed=1
+	  oldest=
+	done
+	exit $$failed
 
 # A guest is too slow to compile. The tests of cmd/holdfast-cni expect this version.
 guest-plugins:
