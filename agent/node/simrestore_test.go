@@ -249,7 +249,7 @@ func (h *sim) endOrphans(d time.Duration) {
 // does.
 func (h *sim) restartAgents() {
 	for _, n := range h.nodes {
-		if n.agent != nil && n.agent.restored.Load() {
+		if n.hasNoticedRestore() {
 			h.logf("%s starts anew", n.agent.process.name)
 			h.crash(n)
 			h.boot(n)
@@ -257,9 +257,12 @@ func (h *sim) restartAgents() {
 	}
 }
 
-// recover lets all agents replay their journals, and waits until new assignments may begin.
+func (n *simNode) hasNoticedRestore() bool { return n.agent != nil && n.agent.restored.Load() }
+
+// recover lets all agents replay their journals, and waits until new assignments may begin. An agent that
+// knows of more lost history than the first one announces the restore again, and all start once more.
 func (h *sim) recover() {
-	for minutes := 0; h.isRecovering(); minutes++ {
+	for minutes := 0; h.isRecovering() || slices.ContainsFunc(h.nodes, (*simNode).hasNoticedRestore); minutes++ {
 		if minutes > 10 {
 			for _, n := range h.nodes {
 				h.fail("the agent of %s has not noticed that the API server was set back: it remembers %+v", n.name, n.memory)
