@@ -35,7 +35,7 @@ const (
 )
 
 // maxYieldWait is how long a pod that keeps its addresses waits for another node to yield an earlier one, in which no
-// pod is known. The agent of that node may be starting, and the pod would lose the address for good.
+// pod is known. The agent of that node may be starting, and the pod would lose the address permanently.
 const maxYieldWait = 2 * time.Minute
 
 // yieldWaits has the time at which each pod began to wait for such an address.

@@ -75,7 +75,7 @@ func needs(t *testing.T, n *nodeNetns, kinds ...string) {
 		}
 		err := n.netlink.LinkAdd(probe)
 		if errors.Is(err, unix.EOPNOTSUPP) {
-			t.Skipf("this kernel has no driver for links of type %s (module 8021q for vlan, bonding for bond); make kernels runs this test", kind)
+			t.Skipf("this kernel has no driver for links of type %s (module 8021q for vlan, bonding for bond); make kernels-plugins runs this test", kind)
 		}
 		must(t, err)
 		must(t, n.netlink.LinkDel(probe))
