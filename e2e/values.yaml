@@ -31,4 +31,4 @@ multus:
   # kind/up loads it into the nodes under this name.
   image:
     repository: holdfast-multus
-    tag: v4.2.4
+    tag: v4.3.0

@@ -434,7 +434,7 @@ multus:
     # Registry and name of Multus' image.
     repository: ghcr.io/k8snetworkplumbingwg/multus-cni
     # The tag of Multus' image.
-    tag: v4.2.4
+    tag: v4.3.0
     # When nodes pull Multus' image.
     pullPolicy: IfNotPresent
 

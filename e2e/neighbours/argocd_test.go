@@ -32,7 +32,7 @@ spec:
 // The default pool is there to show that the first sync has the objects of the chart's own kinds.
 const argoValues = `
 image: {repository: holdfast, tag: dev}
-multus: {image: {repository: holdfast-multus, tag: v4.2.4}}
+multus: {image: {repository: holdfast-multus, tag: v4.3.0}}
 clusterDefaultPool: {installIPv4IPPool: true, ipv4Subnet: 10.6.0.0/16, ipv4IPRanges: [10.6.42.1-10.6.42.9]}
 `
 

@@ -14,7 +14,7 @@ import (
 )
 
 // imageValues are the only values that differ from the chart's defaults.
-const imageValues = "image.repository=holdfast,image.tag=dev,multus.image.repository=holdfast-multus,multus.image.tag=v4.2.4"
+const imageValues = "image.repository=holdfast,image.tag=dev,multus.image.repository=holdfast-multus,multus.image.tag=v4.3.0"
 
 // helm runs a version of Helm for the release, and waits for its objects.
 func (s *site) helm(version, command string, args ...string) {
