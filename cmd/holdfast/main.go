@@ -26,8 +26,8 @@ var version string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	// The second variable names commands that are newer than the first. Images that know only the first ignore it.
-	command := cmp.Or(os.Getenv("HOLDFAST_COMMAND"), os.Getenv("HOLDFAST_HOOK"))
+	// Each variable names commands that are newer than those of the one before. Older images ignore it.
+	command := cmp.Or(os.Getenv("HOLDFAST_COMMAND"), os.Getenv("HOLDFAST_HOOK"), os.Getenv("HOLDFAST_CHECK"))
 	if err := newApp().RunContext(ctx, argsWithFallbackCommand(os.Args, command)); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast:", err)
 		os.Exit(1)
@@ -80,6 +80,8 @@ func newApp() *cli.App {
 				},
 			},
 			multusConfigCommand(),
+			multusReadyCommand(),
+			multusWaitCommand(),
 			spiderpoolTakeoverCommand(),
 			webhookCertificateCommand(),
 		},
@@ -90,6 +92,7 @@ func installCNIFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "binary", Value: "/usr/local/bin/holdfast-cni", Usage: "`path` of the plugin binary"},
 		&cli.StringFlag{Name: "bin-dir", Value: "/opt/cni/bin", Usage: "`directory` of the node's plugins"},
+		&cli.StringFlag{Name: "reference-plugins", EnvVars: []string{"HOLDFAST_REFERENCE_PLUGINS"}, Usage: "`directory` of further plugins, which are installed where they are missing"},
 		&cli.StringFlag{Name: "conf", Usage: "`path` of a configuration list to install; without it one installed earlier is removed"},
 		&cli.StringFlag{Name: "conf-dir", Usage: "`directory` of the node's configurations; without it none is touched"},
 		&cli.StringFlag{Name: "conf-name", Value: "10-holdfast.conflist", Usage: "`name` of the installed list; runtimes take the first by name"},
@@ -97,6 +100,15 @@ func installCNIFlags() []cli.Flag {
 }
 
 func runInstallCNI(c *cli.Context) error {
+	if from := c.String("reference-plugins"); from != "" {
+		written, err := install.CopyReferencePlugins(from, c.String("bin-dir"))
+		if err != nil {
+			return err
+		}
+		for _, name := range written {
+			fmt.Fprintln(c.App.Writer, "installed the plugin", name)
+		}
+	}
 	for _, name := range install.MissingOptionalPlugins(c.String("bin-dir")) {
 		fmt.Fprintf(c.App.ErrWriter, "%s has no plugin %s: %s\n", c.String("bin-dir"), name, map[string]string{
 			"portmap":   "hostPort of pods has no effect on this node",

@@ -13,33 +13,79 @@ import (
 func multusConfigCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "multus-config",
-		Usage: "keep the configuration of Multus on this node until Multus is uninstalled",
-		Flags: []cli.Flag{
+		Usage: "install Multus on this node once it works, and keep it there until it is uninstalled",
+		Flags: append(multusOwnerFlags(),
 			&cli.StringFlag{Name: "from", Required: true, Usage: "`directory` in which Multus' entry point writes the configuration"},
-			&cli.StringFlag{Name: "conf-dir", Required: true, Usage: "`directory` of the node's configurations"},
 			&cli.StringFlag{Name: "bin-dir", EnvVars: []string{"HOLDFAST_BIN_DIR"}, Usage: "`directory` of the node's plugins, to add portmap and bandwidth to the default network if it has them"},
-			&cli.StringFlag{Name: "mesh-bin-dir", EnvVars: []string{"HOLDFAST_MESH_BIN_DIR"}, Usage: "`directory` of the node's plugins, to notice that a service mesh was uninstalled"},
+			&cli.StringFlag{Name: "mesh-bin-dir", EnvVars: []string{"HOLDFAST_MESH_BIN_DIR"}, Usage: "`directory` of the node's plugins, for Multus' plugin, and to notice that a service mesh was uninstalled"},
 			&cli.StringFlag{Name: "kubeconfig", Required: true, Usage: "`path` of the plugin's kubeconfig"},
-			&cli.StringFlag{Name: "namespace", Required: true, Usage: "`name` of the namespace of the DaemonSet"},
 			&cli.StringFlag{Name: "daemonset", Required: true, Usage: "`name` of the DaemonSet that installs Multus"},
-			&cli.StringFlag{Name: "account", Required: true, Usage: "`name` of the plugin's service account"},
 			&cli.BoolFlag{Name: "keep", EnvVars: []string{"HOLDFAST_KEEP_MULTUS"}, Usage: "leave the configuration on the node when Multus is uninstalled"},
-			&cli.StringFlag{Name: "node", Required: true, EnvVars: []string{"NODE_NAME"}, Usage: "`name` of this node"},
+			&cli.StringFlag{Name: "plugin", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN"}, Usage: "`path` at which the entry point leaves Multus' plugin, which is tried and then installed"},
+			&cli.StringFlag{Name: "daemon-socket-dir", EnvVars: []string{"HOLDFAST_MULTUS_SOCKET_DIR"}, Usage: "`directory` of the socket of the thick plugin's daemon"},
+			&cli.StringSliceFlag{Name: "daemon-plugin-dir", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN_DIRS"}, Usage: "`directory` in which the daemon looks for plugins"},
+			&cli.StringFlag{Name: "cache-dir", EnvVars: []string{"HOLDFAST_MULTUS_CACHE_DIR"}, Usage: "`directory` of Multus' records of sandboxes, to repeat the DELs that the thick plugin has dropped"},
+			&cli.StringFlag{Name: "netns-dir", EnvVars: []string{"HOLDFAST_NETNS_DIR"}, Usage: "`directory` of the sandboxes' network namespaces"},
+			&cli.StringFlag{Name: "state", EnvVars: []string{multusStateVariable}, Usage: "`path` of the file that multus-ready reads"},
+		),
+		Action: func(c *cli.Context) error {
+			options, err := multusOptions(c)
+			if err == nil {
+				install.MaintainMultusConf(c.Context, options)
+			}
+			return err
 		},
-		Action: runMultusConfig,
 	}
 }
 
-func runMultusConfig(c *cli.Context) error {
+const multusStateVariable = "HOLDFAST_MULTUS_STATE"
+
+func multusReadyCommand() *cli.Command {
+	return &cli.Command{
+		Name:   "multus-ready",
+		Usage:  "fail with the reason, unless multus-config has installed a Multus that works",
+		Flags:  []cli.Flag{&cli.StringFlag{Name: "state", Required: true, EnvVars: []string{multusStateVariable}, Usage: "`path` of the file that multus-config writes"}},
+		Action: func(c *cli.Context) error { return install.CheckMultusReady(c.String("state")) },
+	}
+}
+
+func multusWaitCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "multus-wait",
+		Usage: "wait until this node has no Multus of another installation",
+		Flags: multusOwnerFlags(),
+		Action: func(c *cli.Context) error {
+			options, err := multusOptions(c)
+			if err != nil {
+				return err
+			}
+			return install.AwaitNoOtherMultus(c.Context, options)
+		},
+	}
+}
+
+// multusOwnerFlags returns the flags that tell this installation of Multus from others.
+func multusOwnerFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "conf-dir", Required: true, Usage: "`directory` of the node's configurations"},
+		&cli.StringFlag{Name: "namespace", Required: true, Usage: "`name` of the namespace of the DaemonSet"},
+		&cli.StringFlag{Name: "account", Required: true, Usage: "`name` of the plugin's service account"},
+		&cli.StringFlag{Name: "node", Required: true, EnvVars: []string{"NODE_NAME"}, Usage: "`name` of this node"},
+	}
+}
+
+func multusOptions(c *cli.Context) (install.MultusOptions, error) {
 	api, err := rest.InClusterConfig()
 	if err != nil {
-		return fmt.Errorf("find the API server: %w", err)
+		return install.MultusOptions{}, fmt.Errorf("find the API server: %w", err)
 	}
-	install.MaintainMultusConf(c.Context, install.MultusOptions{
+	return install.MultusOptions{
 		API: api, From: c.String("from"), BinDir: c.String("bin-dir"), ConfDir: c.String("conf-dir"), Kubeconfig: c.String("kubeconfig"),
 		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"),
-		Node: c.String("node"), Keep: c.Bool("keep"), MeshBinDir: c.String("mesh-bin-dir"),
+		Node: c.String("node"), Keep: c.Bool("keep"), NodeBinDir: c.String("mesh-bin-dir"), Plugin: c.String("plugin"), State: c.String("state"),
+		Daemon: install.MultusDaemon{
+			SocketDir: c.String("daemon-socket-dir"), PluginDirs: c.StringSlice("daemon-plugin-dir"), CacheDir: c.String("cache-dir"), NetnsDir: c.String("netns-dir"),
+		},
 		Log: slog.New(slog.NewJSONHandler(c.App.ErrWriter, nil)),
-	})
-	return nil
+	}, nil
 }

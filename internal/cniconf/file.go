@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -83,10 +84,15 @@ func RecentlyRenamedByCilium(path string) bool {
 }
 
 // WriteFileIfChanged writes a file atomically, unless it has this content and mode already.
-func WriteFileIfChanged(path string, content []byte, mode os.FileMode) (err error) {
+func WriteFileIfChanged(path string, content []byte, mode os.FileMode) error {
 	if hasContentAndMode(path, content, mode) {
 		return nil
 	}
+	return WriteFile(path, bytes.NewReader(content), mode)
+}
+
+// WriteFile writes a file atomically.
+func WriteFile(path string, content io.Reader, mode os.FileMode) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
 		return fmt.Errorf("install %s: %w", path, err)
@@ -96,7 +102,7 @@ func WriteFileIfChanged(path string, content []byte, mode os.FileMode) (err erro
 			err = fmt.Errorf("install %s: %w", path, errors.Join(err, os.Remove(f.Name())))
 		}
 	}()
-	_, err = f.Write(content)
+	_, err = io.Copy(f, content)
 	if err := errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -61,9 +62,16 @@ type MultusOptions struct {
 	// own configuration list. The plugins portmap and bandwidth are then added to that list if BinDir
 	// contains them.
 	BinDir string
-	// MeshBinDir is the node's directory of CNI plugins, too. A service mesh counts as uninstalled if its plugin
-	// is not there. If MeshBinDir is empty, only the node's configurations show whether a mesh is installed.
-	MeshBinDir string
+	// NodeBinDir is the node's directory of CNI plugins, too, and gets Multus' plugin. A service mesh counts as
+	// uninstalled if its plugin is not there. If NodeBinDir is empty, only the node's configurations show that.
+	NodeBinDir string
+	// Plugin is the path at which the entry point leaves Multus' plugin. If it is empty, the entry point installs
+	// the plugin itself, and nothing is tried.
+	Plugin string
+	// Daemon is empty for the thin plugin.
+	Daemon MultusDaemon
+	// State is the path of the file that CheckMultusReady reads. It may be empty.
+	State string
 	// DaemonSet names this pod's DaemonSet, and Account names the Multus plugin's service account. Both
 	// objects are in Namespace.
 	Namespace, DaemonSet, Account string
@@ -74,25 +82,27 @@ type MultusOptions struct {
 	Log  *slog.Logger
 }
 
-// MaintainMultusConf keeps Multus' configuration on the node until ctx ends. It then removes the
-// configuration only if Multus was uninstalled, and otherwise leaves it for the DaemonSet's next pod: without
-// the file, the runtime would use the next CNI configuration, and pods would start in the wrong network.
+// MaintainMultusConf installs Multus on the node, and keeps it there until ctx ends. Every pod start passes through
+// Multus, so the node keeps what it has until the new plugin has passed a trial, and for as long as it has the
+// Multus of another installation.
+//
+// At the end, the configuration is removed only if Multus was uninstalled. Otherwise it stays for the DaemonSet's
+// next pod: without it, the runtime would use the next configuration, and pods would start in the wrong network.
 //
 // The Multus plugin's token is bound to the Node and not to a pod, so that other pods can start while the
 // Multus pod is replaced. The API server lets the token write only to pods on that Node.
 func MaintainMultusConf(ctx context.Context, o MultusOptions) {
 	k := newMultusFileKeeper(o)
-	failing := ""
+	state := multusState{path: o.State, log: o.Log}
+	state.report(errMultusStarts)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	if k.plugin != nil {
+		calls.Go(func() { k.plugin.keepCalling(ctx) })
+	}
 	for {
-		err := k.syncFiles(ctx, time.Now())
-		switch {
-		case ctx.Err() != nil:
-		case err != nil && err.Error() != failing:
-			o.Log.Warn("Multus' configuration is not up to date, retrying", "err", err)
-			failing = err.Error()
-		case err == nil && failing != "":
-			o.Log.Info("Multus' configuration is up to date")
-			failing = ""
+		if err := k.syncFiles(ctx, time.Now()); ctx.Err() == nil {
+			state.report(err)
 		}
 		if k.waitForNextSync(ctx) {
 			continue
@@ -121,10 +131,19 @@ type multusFileKeeper struct {
 	generatedName string
 	files         *cniconf.Multus
 	warnings      cniconf.WarningFilter
+	owner         multusOwnerCheck
+	// ownsNode is set if the last check has found no Multus of another installation.
+	ownsNode bool
+	// plugin is nil if the entry point installs the plugin itself.
+	plugin *multusPlugin
 }
 
 func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
-	return multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == "")}
+	k := multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.NodeBinDir, o.BinDir == ""), owner: multusOwnerCheck{MultusOptions: o}}
+	if o.Plugin != "" {
+		k.plugin = &multusPlugin{MultusOptions: o}
+	}
+	return k
 }
 
 // waitForNextSync waits for multusFileSyncPeriod, and returns false if ctx has ended. It returns early if Multus'
@@ -142,7 +161,8 @@ func (k *multusFileKeeper) waitForNextSync(ctx context.Context) bool {
 	return true
 }
 
-// syncFiles brings the files on the node up to date, the kubeconfig before the configuration.
+// syncFiles brings the files on the node up to date, the kubeconfig first and the configuration last. It
+// returns nil only if pods can start through them.
 func (k *multusFileKeeper) syncFiles(ctx context.Context, now time.Time) error {
 	var renewErr error
 	if !now.Before(k.renewAt) {
@@ -151,14 +171,32 @@ func (k *multusFileKeeper) syncFiles(ctx context.Context, now time.Time) error {
 	if k.token == "" {
 		return renewErr
 	}
-	return errors.Join(renewErr, k.writeKubeconfigAndConf()) // The previous token is valid for a while.
+	return errors.Join(renewErr, k.writeFiles(ctx, now)) // The previous token is valid for a while.
 }
 
-func (k *multusFileKeeper) writeKubeconfigAndConf() error {
-	if err := k.writeKubeconfig(); err != nil {
+func (k *multusFileKeeper) writeFiles(ctx context.Context, now time.Time) error {
+	otherErr := k.owner.check(ctx, now, k.files)
+	k.ownsNode = otherErr == nil
+	// Beside another Multus, the runtime may still use a configuration with this installation's token.
+	if k.ownsNode || accountOfKubeconfig(k.Kubeconfig) == k.owner.ownAccount() {
+		if err := k.writeKubeconfig(); err != nil {
+			return err
+		}
+	}
+	if k.plugin == nil {
+		if !k.ownsNode {
+			return otherErr
+		}
+		return k.writeConf()
+	}
+	if !k.ownsNode {
+		k.plugin.isInstalled.Store(false) // The other installation has replaced it.
+		return otherErr
+	}
+	if err := k.plugin.install(); err != nil {
 		return err
 	}
-	return k.writeConf()
+	return errors.Join(k.writeConf(), k.plugin.lastTrial())
 }
 
 // writeConf writes Multus' configuration to the node, and logs a problem that it cannot repair. While the entry
@@ -319,7 +357,7 @@ func (k *multusFileKeeper) configWithToken(token string) (*rest.Config, error) {
 
 // removeIfUninstalled removes the configuration from the node if Multus was uninstalled.
 func (k *multusFileKeeper) removeIfUninstalled(ctx context.Context) error {
-	if k.token == "" || k.Keep { // A pod without a token has written no configuration.
+	if !k.ownsNode || k.Keep {
 		return nil
 	}
 	api, err := k.configWithToken(k.unboundToken)

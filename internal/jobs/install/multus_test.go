@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -33,6 +34,7 @@ func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 type node struct {
 	multusFileKeeper
 	kubeconfig string
+	admin      *kubernetes.Clientset
 }
 
 func newNode(t *testing.T) *node {
@@ -50,6 +52,7 @@ func newNode(t *testing.T) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
+	n.admin = kube
 	_, err = kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Node}}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		t.Fatal(err)
@@ -106,7 +109,7 @@ func (n *node) updated(t *testing.T) {
 func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
 	n := newNode(t)
 	write(t, filepath.Join(n.ConfDir, "00-multus.conf"), "of an earlier installation")
-	write(t, filepath.Join(n.From, "00-multus.conflist"), `{"name":"n","plugins":[{"type":"multus"}]}`)
+	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"name":"n","plugins":[{"type":"multus","kubeconfig":%q}]}`, n.Kubeconfig))
 	n.updated(t)
 	n.has(t, "00-multus.conflist")
 	if config, err := clientcmd.BuildConfigFromFlags("", n.Kubeconfig); err != nil || config.BearerToken != n.token || config.Host != n.API.Host {

@@ -21,11 +21,12 @@ func optionalCNIPlugins() []optionalCNIPlugin {
 	return []optionalCNIPlugin{{name: "portmap", capability: "portMappings"}, {name: "bandwidth", capability: "bandwidth", needsVeth: true}}
 }
 
-// newPluginInstalledCheck returns a function that reports whether binDir contains the named plugin.
+// newPluginInstalledCheck returns a function that reports whether binDir contains the named plugin. A link
+// counts, because K3s and MicroK8s link their plugins to directories that no container of the chart sees.
 func newPluginInstalledCheck(binDir string) func(name string) bool {
 	return func(name string) bool {
-		info, err := os.Stat(filepath.Join(binDir, name))
-		return err == nil && info.Mode().IsRegular()
+		info, err := os.Lstat(filepath.Join(binDir, name))
+		return err == nil && !info.IsDir()
 	}
 }
 

@@ -9,20 +9,23 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// outdatedNodes returns the nodes that have no ready pod of the DaemonSet's latest revision. The DaemonSet's
-// status cannot be used for this, because its counts include the pods of unreachable nodes. allPodsCreated is
-// false while the DaemonSet controller has not seen the latest change or still has pods to create. The slices
-// revisions and pods may include objects of other DaemonSets.
+// outdatedNodes returns the nodes that have no ready pod of the DaemonSet's latest revision, or of any revision
+// if the administrator replaces the pods by hand (OnDelete). The DaemonSet's status cannot be used for this,
+// because its counts include the pods of unreachable nodes. allPodsCreated is false while the DaemonSet controller
+// has not seen the latest change or still has pods to create. The slices revisions and pods may include objects
+// of other DaemonSets.
 func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods []corev1.Pod) (nodes []string, allPodsCreated bool) {
 	if set.Status.ObservedGeneration < set.Generation {
 		return nil, false
 	}
 	latest := latestRevisionHash(set, revisions)
+	acceptsAny := set.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
 	serves := map[string]bool{}
 	for i := range pods {
 		pod := &pods[i]
 		if metav1.IsControlledBy(pod, set) && pod.Spec.NodeName != "" {
-			updated := isReady(pod) && pod.Labels[appsv1.ControllerRevisionHashLabelKey] == latest
+			isCurrent := acceptsAny || pod.Labels[appsv1.ControllerRevisionHashLabelKey] == latest
+			updated := isReady(pod) && isCurrent
 			serves[pod.Spec.NodeName] = serves[pod.Spec.NodeName] || updated
 		}
 	}

@@ -35,6 +35,10 @@ func TestNodeIsBehindUntilItsNewPodIsReady(t *testing.T) {
 			t.Errorf("%s: %q are behind, complete %t", c.name, behind, complete)
 		}
 	}
+	set.Spec.UpdateStrategy.Type = appsv1.OnDeleteDaemonSetStrategyType
+	if behind, _ := outdatedNodes(set, revisions, []corev1.Pod{pod(set, "a", "old", true), pod(set, "b", "new", false)}); !slices.Equal(behind, []string{"b"}) {
+		t.Errorf("with OnDelete, %q are behind, want only the node whose pod is not ready", behind)
+	}
 	set.Generation++
 	if _, complete := outdatedNodes(set, revisions, []corev1.Pod{pod(set, "a", "new", true), pod(set, "b", "new", true)}); complete {
 		t.Error("the pods of the last revision were taken for those of the next")
