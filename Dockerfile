@@ -1,4 +1,5 @@
-# Programs only, built by `make build` for the machine's architecture.
+# Programs only, built by `make image` for the machine's architecture.
 FROM scratch
 COPY holdfast holdfast-agent holdfast-controller holdfast-cni /usr/local/bin/
+COPY cni /usr/local/lib/cni/
 ENTRYPOINT ["/usr/local/bin/holdfast-agent"]

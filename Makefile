@@ -74,7 +74,7 @@ unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min;
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 
 .PHONY: test-programs
-test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus
+test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus $(BIN)/multus
 	@tools/debian-packages
 
 packages: test-programs ## the tests of every package, also those that install charts, run whole agents, or make network namespaces as root
@@ -246,9 +246,16 @@ build: ## the programs, static, into build/bin
 	@mkdir -p $(BUILD)/_tmp
 	GOTMPDIR=$(BUILD)/_tmp go build -ldflags "-s -w -X main.version=$(VERSION)" -o $(BIN)/ ./cmd/...
 
+# The image has these reference plugins. The release reads the same list.
+PLUGINS := github.com/containernetworking/plugins
+PLUGIN_LIST := internal/jobs/install/reference-plugins.txt
+
 image: build ## the product's image, holdfast:dev
 	@rm -rf $(BUILD)/image && mkdir -p $(BUILD)/image
 	cp Dockerfile $(BIN)/holdfast $(BIN)/holdfast-agent $(BIN)/holdfast-controller $(BIN)/holdfast-cni $(BUILD)/image/
+	GOTMPDIR=$(BUILD)/_tmp go -C kind/programs build -ldflags "-s -w -X $(PLUGINS)/pkg/utils/buildversion.BuildVersion=$$(go -C kind/programs list -m -f '{{.Version}}' $(PLUGINS))" \
+	  -o $(BUILD)/_reference-plugins/ $(addprefix $(PLUGINS)/plugins/,$(strip $(file <$(PLUGIN_LIST))))
+	cp -r $(BUILD)/_reference-plugins $(BUILD)/image/cni
 	DOCKER_BUILDKIT=0 docker build --tag $(IMAGE) $(BUILD)/image >$(BUILD)/image.log 2>&1 || { cat $(BUILD)/image.log >&2; exit 1; }
 
 load: ## copy the image into the cluster's nodes

@@ -26,16 +26,25 @@ func (r release) imagesFile() string { return "holdfast-images-" + r.version + "
 // images writes the images of Holdfast and Multus. The Multus binaries have the same paths as in the upstream
 // image.
 func (r release) images(ctx context.Context) error {
-	pinned, err := r.multus(ctx)
+	pinned, err := pinnedModule(ctx, multus)
 	if err != nil {
 		return err
 	}
-	own, err := r.imageOf(ownImage, "/usr/local/bin/holdfast-agent", "LICENSE", "v"+r.version, map[string]string{
+	packages, err := referencePlugins()
+	if err != nil {
+		return err
+	}
+	programs := map[string]string{
 		"holdfast":            "usr/local/bin/holdfast",
 		"holdfast-agent":      "usr/local/bin/holdfast-agent",
 		"holdfast-controller": "usr/local/bin/holdfast-controller",
 		"holdfast-cni":        "usr/local/bin/holdfast-cni",
-	})
+	}
+	for _, plugin := range packages {
+		programs[path.Base(plugin)] = "usr/local/lib/cni/" + path.Base(plugin)
+	}
+	// The reference plugins have Holdfast's licence.
+	own, err := r.imageOf(ownImage, "/usr/local/bin/holdfast-agent", "LICENSE", "v"+r.version, programs)
 	if err != nil {
 		return err
 	}

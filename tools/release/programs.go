@@ -7,13 +7,26 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
-// multus is the module path of Multus. multusPin is the folder of the Go module that pins its version.
+// multus and plugins are the module paths of Multus and of the reference plugins. The Go module in the folder pins
+// has their versions. pluginList names the plugins that Holdfast's image has.
 const (
-	multus    = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4"
-	multusPin = "kind/programs"
+	multus     = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4"
+	plugins    = "github.com/containernetworking/plugins"
+	pins       = "kind/programs"
+	pluginList = "internal/jobs/install/reference-plugins.txt"
 )
+
+// referencePlugins returns the packages of the plugins that Holdfast's image has.
+func referencePlugins() (packages []string, err error) {
+	list, err := os.ReadFile(pluginList)
+	for _, name := range strings.Fields(string(list)) {
+		packages = append(packages, plugins+"/plugins/"+name)
+	}
+	return packages, err
+}
 
 // platform is an operating system and an architecture, as Go names them.
 type platform struct{ os, arch string }
@@ -39,7 +52,15 @@ func (r release) program(p platform, name string) string {
 }
 
 func (r release) compile(ctx context.Context) error {
-	pinned, err := r.multus(ctx)
+	pinned, err := pinnedModule(ctx, multus)
+	if err != nil {
+		return err
+	}
+	reference, err := pinnedModule(ctx, plugins)
+	if err != nil {
+		return err
+	}
+	packages, err := referencePlugins()
 	if err != nil {
 		return err
 	}
@@ -51,8 +72,11 @@ func (r release) compile(ctx context.Context) error {
 		if err := r.build(ctx, p, "tools", version, "./release/push-images"); err != nil {
 			return err
 		}
-		if err := r.build(ctx, p, multusPin, "-X "+multus+"/pkg/multus.version="+pinned.Version,
+		if err := r.build(ctx, p, pins, "-X "+multus+"/pkg/multus.version="+pinned.Version,
 			multus+"/cmd/multus", multus+"/cmd/multus-daemon", multus+"/cmd/multus-shim", multus+"/cmd/thin_entrypoint"); err != nil {
+			return err
+		}
+		if err := r.build(ctx, p, pins, "-X "+plugins+"/pkg/utils/buildversion.BuildVersion="+reference.Version, packages...); err != nil {
 			return err
 		}
 	}
@@ -81,10 +105,10 @@ func (r release) build(ctx context.Context, p platform, folder, flags string, pa
 // module describes a module, as `go mod download -json` does.
 type module struct{ Version, Dir string }
 
-// multus returns the pinned module of Multus.
-func (r release) multus(ctx context.Context) (module, error) {
-	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", multus)
-	cmd.Dir = multusPin
+// pinnedModule returns another project's module, in the version that a release ships.
+func pinnedModule(ctx context.Context, path string) (module, error) {
+	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", path)
+	cmd.Dir = pins
 	var m module
 	said, err := output(cmd)
 	if err != nil {

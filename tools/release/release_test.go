@@ -36,11 +36,19 @@ func small(t *testing.T) release {
 	if _, err := os.Stat(r.helm); err != nil {
 		t.Skipf("no helm: `make build/bin/helm` builds it: %v", err)
 	}
+	names := []string{"holdfast", "holdfast-agent", "holdfast-controller", "holdfast-cni", "kubectl-holdfast", "kubectl_complete-holdfast", "push-images", "multus", "multus-daemon", "multus-shim", "thin_entrypoint"}
+	packages, err := referencePlugins()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, plugin := range packages {
+		names = append(names, filepath.Base(plugin))
+	}
 	for _, p := range r.desks() {
 		if err := os.MkdirAll(r.program(p, ""), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range []string{"holdfast", "holdfast-agent", "holdfast-controller", "holdfast-cni", "kubectl-holdfast", "kubectl_complete-holdfast", "push-images", "multus", "multus-daemon", "multus-shim", "thin_entrypoint"} {
+		for _, name := range names {
 			if err := os.WriteFile(r.program(p, name), []byte(name+" for "+p.String()), 0o600); err != nil {
 				t.Fatal(err)
 			}
