@@ -2,6 +2,7 @@ package charts_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -43,7 +44,7 @@ func multusClaims(t *testing.T, c *chart) {
 	claim(t, "its keeper and the node's keeper see whether the plugin of a mesh is installed", func(t *testing.T) {
 		r := c.render(t)
 		const binDir = "/host/opt/cni/bin"
-		isBinDir := func(m corev1.VolumeMount) bool { return m.Name == "cni-bin" && m.MountPath == binDir && m.ReadOnly }
+		isBinDir := func(m corev1.VolumeMount) bool { return m.Name == "cni-bin" && m.MountPath == binDir }
 		config := r.container(t, multus, "config")
 		equal(t, "variable of config", slices.Contains(config.Env, corev1.EnvVar{Name: "HOLDFAST_MESH_BIN_DIR", Value: binDir}), true)
 		equal(t, "mount of config", slices.ContainsFunc(config.VolumeMounts, isBinDir), true)
@@ -87,6 +88,32 @@ func multusClaims(t *testing.T, c *chart) {
 		policy := get[admissionv1.ValidatingAdmissionPolicy](t, r, "ValidatingAdmissionPolicy/holdfast-multus-daemon")
 		binding := get[admissionv1.ValidatingAdmissionPolicyBinding](t, r, "ValidatingAdmissionPolicyBinding/holdfast-multus-daemon")
 		equal(t, "policyName", binding.Spec.PolicyName, policy.Name)
+	})
+	claim(t, "the daemon finds the plugins and programs that the runtime finds", func(t *testing.T) {
+		sees := func(values ...string) (mounts []string, env map[string]string) {
+			daemon := c.render(t, append(values, thickMultus)...).container(t, multus, "daemon")
+			env = map[string]string{}
+			for _, variable := range daemon.Env {
+				env[variable.Name] = variable.Value
+			}
+			for _, mount := range daemon.VolumeMounts {
+				if strings.HasPrefix(mount.Name, "plugins") {
+					mounts = append(mounts, mount.MountPath)
+				}
+			}
+			return mounts, env
+		}
+		mounts, _ := sees("platform=microk8s")
+		equal(t, "mounts on MicroK8s", mounts, []string{"/var/snap/microk8s", "/snap"})
+		mounts, env := sees("platform=k3s", "multus.multusCNI.daemon.pluginHostPaths={/usr/libexec/cni}", "multus.multusCNI.daemon.programHostPaths={/opt/bin}")
+		equal(t, "mounts on K3s", mounts, []string{"/var/lib/rancher/k3s/data", "/usr/libexec/cni"})
+		equal(t, "CNI_PATH", env["CNI_PATH"], "/var/lib/rancher/k3s/data/cni:/usr/libexec/cni")
+		if want := ":/bin:/opt/bin:/var/lib/rancher/k3s/data/current/bin:/var/lib/rancher/k3s/data/current/bin/aux"; !strings.HasSuffix(env["PATH"], want) {
+			t.Errorf("PATH is %s, want that it ends in %s", env["PATH"], want)
+		}
+	})
+	claim(t, "the reference plugins can be left out", func(t *testing.T) {
+		absent(t, mentions(t, "HOLDFAST_REFERENCE_PLUGINS"), c.render(t, "plugins.installCNI=false"), c.render(t, "plugins=null"))
 	})
 	claim(t, "the thick plugin has the configuration of the thin one", func(t *testing.T) {
 		r := c.render(t, thickMultus, namedNetwork, shared)

@@ -23,13 +23,12 @@ func daemonSets(matches func(appsv1.DaemonSetSpec) bool) lookup {
 	}
 }
 
-// replacesAtOnce checks how many pods of each DaemonSet an upgrade replaces at a time.
+// replacesAtOnce checks how many agents and pods of Multus an upgrade replaces at a time.
 func replacesAtOnce(t *testing.T, r release, pods intstr.IntOrString) {
 	t.Helper()
 	for key, want := range map[string]*appsv1.RollingUpdateDaemonSet{
-		agent:      {MaxUnavailable: &pods},
-		controller: {MaxUnavailable: &pods},
-		multus:     {MaxSurge: &pods, MaxUnavailable: new(intstr.FromInt32(0))},
+		agent:  {MaxUnavailable: &pods},
+		multus: {MaxSurge: &pods, MaxUnavailable: new(intstr.FromInt32(0))},
 	} {
 		equal(t, "rollingUpdate of "+key, get[appsv1.DaemonSet](t, r, key).Spec.UpdateStrategy.RollingUpdate, want)
 	}
@@ -54,8 +53,28 @@ func upgradeClaims(t *testing.T, c *chart) {
 	claim(t, "no job installs the CRDs at first", func(t *testing.T) {
 		absent(t, mentions(t, "install-crds"), c.render(t), c.render(t, "--is-upgrade"))
 	})
-	claim(t, "one node of two that does not answer stops no upgrade", func(t *testing.T) {
-		replacesAtOnce(t, c.render(t), intstr.FromString("51%"))
+	claim(t, "an upgrade changes a tenth of the nodes at a time", func(t *testing.T) {
+		tenth := intstr.FromString("10%")
+		replacesAtOnce(t, c.render(t), tenth)
+		equal(t, "the thick Multus", get[appsv1.DaemonSet](t, c.render(t, thickMultus), multus).Spec.UpdateStrategy.RollingUpdate.MaxUnavailable, &tenth)
+	})
+	claim(t, "the values of an earlier release keep their share", func(t *testing.T) {
+		replacesAtOnce(t, c.render(t, "spiderpoolAgent.maxUnavailable=51%", "spiderpoolAgent.updateStrategy=null", "plugins=null", "multus.multusCNI.daemon=null"), intstr.FromString("51%"))
+	})
+	claim(t, "OnDelete leaves agents and Multus to the administrator", func(t *testing.T) {
+		byHand := daemonSets(func(spec appsv1.DaemonSetSpec) bool {
+			return spec.UpdateStrategy == appsv1.DaemonSetUpdateStrategy{Type: appsv1.OnDeleteDaemonSetStrategyType}
+		})
+		equal(t, "DaemonSets", byHand(c.render(t, "spiderpoolAgent.updateStrategy.type=OnDelete")), []string{agent, multus})
+	})
+	claim(t, "a rollout waits for a Multus that works", func(t *testing.T) {
+		for _, r := range []release{c.render(t), c.render(t, thickMultus)} {
+			config := r.container(t, multus, "config")
+			if config.ReadinessProbe == nil || config.StartupProbe == nil {
+				t.Error("the container config lacks a probe")
+			}
+			hasFlag(t, r.container(t, multus, "multus"), "--cni-bin-dir", "/var/lib/multus")
+		}
 	})
 	claim(t, "a node has a Multus all the time", func(t *testing.T) {
 		equal(t, "DaemonSets with maxSurge", surging(c.render(t)), []string{multus})
@@ -65,6 +84,6 @@ func upgradeClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "no rollout stalls on a surge pod", func(t *testing.T) {
 		waiting := daemonSets(func(spec appsv1.DaemonSetSpec) bool { return spec.MinReadySeconds != 0 })
-		absent(t, waiting, c.render(t), literal(t, `{apiVersion: apps/v1, kind: DaemonSet, spec: {minReadySeconds: 5}}`))
+		equal(t, "DaemonSets with minReadySeconds", waiting(c.render(t)), []string{agent})
 	})
 }

@@ -2,6 +2,7 @@
 k3s:
   cniBinHostPath: /var/lib/rancher/k3s/data/cni
   cniConfHostPath: /var/lib/rancher/k3s/agent/etc/cni/net.d
+  programHostPaths: [/var/lib/rancher/k3s/data/current/bin, /var/lib/rancher/k3s/data/current/bin/aux]
   podNetwork: 10.42.0.0/16
   podNetworkPattern: ^10\.42\.
   seLinuxOptions: {type: spc_t}
@@ -19,5 +20,7 @@ openshift:
 microk8s:
   cniBinHostPath: /var/snap/microk8s/current/opt/cni/bin
   cniConfHostPath: /var/snap/microk8s/current/args/cni-network
+  linkedHostPaths: [/snap]
+  programHostPaths: [/snap/microk8s/current/usr/sbin, /snap/microk8s/current/sbin]
   podNetwork: 10.1.0.0/16
   podNetworkPattern: ^10\.1\.

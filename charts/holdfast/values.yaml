@@ -308,11 +308,14 @@ spiderpoolAgent:
       limits:
         cpu: 500m
         memory: 128Mi
-  # Number or share of agents that an upgrade replaces at a time. A node starts
-  # no pods in the seconds without its agent. Nodes that are down count towards this
-  # limit, and the rollout stalls when it is reached. More than half keeps one dead node
-  # from stalling it. In large clusters, 10% shows a fault on fewer nodes first.
-  maxUnavailable: 51%
+  # Number or share of nodes on which an upgrade replaces the agent or Multus at a time, such as 2
+  # or 25%. Nodes that are down count towards it. If empty, it is a tenth of the nodes and at least
+  # one, plus those that Helm sees down.
+  maxUnavailable: ""
+  updateStrategy:
+    # RollingUpdate, or OnDelete: a node gets the agent and the Multus of an upgrade only when you
+    # delete its pods.
+    type: RollingUpdate
   # The nodes with an agent. Every node that runs pods needs one.
   nodeSelector:
     kubernetes.io/os: linux
@@ -329,8 +332,12 @@ spiderpoolAgent:
   # on nodes that enforce SELinux.
   seLinuxOptions: {}
 
-# A CNI configuration list that makes Holdfast the cluster's network plugin. The main plugin must be
-# in global.cniBinHostPath; packages of container runtimes install it. Without Multus, the list is
+plugins:
+  # Install the reference plugins bandwidth, bridge, ipvlan, loopback, macvlan, portmap, ptp, tuning
+  # and vlan on nodes that lack them. The file of another installer is never replaced.
+  installCNI: true
+
+# A CNI configuration list that makes Holdfast the cluster's network plugin. Without Multus, the list is
 # written to global.cniConfHostPath on each node. With Multus, it is Multus' default network.
 cni:
   # Install the list.
@@ -349,6 +356,7 @@ cni:
   confName: 10-holdfast.conflist
   # CNI version of the list. From 1.1.0 on, the runtime checks the agent every
   # few seconds, and reports the node as NotReady while the agent is replaced.
+  # That version needs CRI-O or containerd 2.
   cniVersion: 1.0.0
   # macvlan only: the interface of the nodes.
   master: ""
@@ -400,10 +408,20 @@ multus:
     # Remove Multus' configuration from the nodes at uninstall. If false, new pods wait for
     # the next IPAM instead of starting in another network.
     uninstall: true
-    # "thick", which runs a privileged daemon on each node, or "thin", which fails sandboxes when many
-    # pods start at once. If empty, an upgrade keeps the installed kind and a new installation gets "thick".
-    # `helm template`, Argo CD and `cni.cniVersion=1.1.0` get "thin". You can change this while pods run.
+    # Install Multus although Helm finds another one in the cluster. Nodes that have the other's
+    # configuration keep it.
+    allowAnother: false
+    # "thin", or "thick", which runs a privileged daemon on each node and fails no sandboxes when many
+    # pods start at once. If empty, a new installation gets "thin", and `helm upgrade` keeps the
+    # installed kind. You can change this while pods run.
     type: ""
+    # The thick plugin's daemon does not know where the container runtime looks.
+    daemon:
+      # Directories of CNI plugins on the nodes besides global.cniBinHostPath, such as
+      # /usr/libexec/cni, and directories into which plugins are links.
+      pluginHostPaths: []
+      # Directories of programs that plugins run, such as iptables, besides the usual ones.
+      programHostPaths: []
     # Name of the DaemonSet.
     name: holdfast-multus
     # Name of the NetworkAttachmentDefinition, in the release's namespace, for

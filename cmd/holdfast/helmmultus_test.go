@@ -1,10 +1,17 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // hasMultus compares the kind of Multus that the release runs.
@@ -19,32 +26,102 @@ func (c *helmCluster) hasMultus(t *testing.T, after, want string) {
 	}
 }
 
-func TestNewInstallationGetsTheThickMultusAndAnUpgradeKeepsItsKind(t *testing.T) {
+func TestNewInstallationGetsTheThinMultusAndAnUpgradeKeepsItsKind(t *testing.T) {
 	c := newHelmCluster(t)
 	helm := func(command, chart string, args ...string) string {
 		t.Helper()
 		return c.run(t, c.helm, append([]string{command, "holdfast", chart, "--no-hooks", "--disable-openapi-validation",
 			"--set=coordinator.enabled=false,spiderpoolAgent.webhookPort=0"}, args...)...)
 	}
-	if notes := helm("install", "./holdfast", "--dry-run=server", editableValues, "--set=cni.install=true,cni.cniVersion=1.1.0"); !strings.Contains(notes, "Multus (thin)") {
-		t.Error("CNI 1.1.0 does not get the thin plugin, which alone supports it")
-	}
 	if strings.Contains(helm("template", "./holdfast", "--kube-version=1.37.0", "--api-versions=apps/v1/DaemonSet"), "multus-daemon") {
 		t.Error("helm template renders the thick plugin, and so would change an installation of Argo CD")
 	}
 	helm("install", "./holdfast")
-	c.hasMultus(t, "an installation", "thick")
-	helm("upgrade", "./holdfast", "--set=multus.multusCNI.type=thin")
-	c.hasMultus(t, "the choice of the thin plugin", "thin")
+	c.hasMultus(t, "an installation", "thin")
+	if !strings.Contains(helm("upgrade", "./holdfast", "--dry-run=server", editableValues), "--plugin=") {
+		t.Error("a new installation accepts an image that would write the configuration without the plugin")
+	}
+	helm("upgrade", "./holdfast", "--set=multus.multusCNI.type=thick")
+	c.hasMultus(t, "the choice of the thick plugin", "thick")
 	helm("upgrade", "./holdfast", "--set=multus.multusCNI.name=renamed")
-	c.hasMultus(t, "an upgrade that forgets the choice and renames the DaemonSet", "thin")
+	c.hasMultus(t, "an upgrade that forgets the choice and renames the DaemonSet", "thick")
 	c.run(t, c.helm, "rollback", "holdfast", "1", "--no-hooks")
 	helm("upgrade", "./holdfast")
-	c.hasMultus(t, "a rollback and an upgrade", "thick")
+	c.hasMultus(t, "a rollback and an upgrade", "thin")
 
-	c.run(t, c.helm, "uninstall", "holdfast", "--no-hooks")
-	c.unpackRelease(t, compat.All()[0])
-	helm("install", "./charts/holdfast")
-	helm("upgrade", "./holdfast", "--reset-then-reuse-values")
-	c.hasMultus(t, "an upgrade from the first release", "thin")
+	for release, kind := range map[string]string{compat.All()[0]: "thin", "ea0466c6": "thick"} {
+		c.run(t, c.helm, "uninstall", "holdfast", "--no-hooks")
+		if err := os.RemoveAll(filepath.Join(c.dir, "charts")); err != nil {
+			t.Fatal(err)
+		}
+		c.unpackRelease(t, release)
+		helm("install", "./charts/holdfast")
+		helm("upgrade", "./holdfast", "--reset-then-reuse-values")
+		c.hasMultus(t, "an upgrade from "+release, kind)
+		if strings.Contains(c.run(t, c.helm, "get", "manifest", "holdfast"), "--plugin=") {
+			t.Errorf("after an upgrade from %s, the image of that release is refused", release)
+		}
+	}
+}
+
+// dryRun returns what Helm prints for an installation or upgrade that it only tries on the server.
+func (c *helmCluster) dryRun(t *testing.T, values string) string {
+	t.Helper()
+	return c.run(t, "sh", "-c", `"$0" upgrade --install holdfast ./holdfast --dry-run=server --no-hooks --disable-openapi-validation --set="$1" 2>&1 || true`, c.helm, values)
+}
+
+func (c *helmCluster) addDaemonSet(t *testing.T, name, image string) {
+	t.Helper()
+	labels := map[string]string{"app": name}
+	set := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DaemonSetSpec{
+		Selector: &metav1.LabelSelector{MatchLabels: labels},
+		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: image}}}},
+	}}
+	apitest.Must[*appsv1.DaemonSet](t)(c.kube.AppsV1().DaemonSets("default").Create(t.Context(), set, metav1.CreateOptions{}))
+}
+
+func (c *helmCluster) addNode(t *testing.T, name string, status corev1.NodeStatus) {
+	t.Helper()
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"kubernetes.io/os": "linux"}}, Status: status}
+	apitest.Must[*corev1.Node](t)(c.kube.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}))
+}
+
+func TestChartGoesByWhatTheClusterHas(t *testing.T) {
+	c := newHelmCluster(t)
+	const plain = "coordinator.enabled=false,spiderpoolAgent.webhookPort=0"
+	says := func(values string, wanted ...string) {
+		t.Helper()
+		said := c.dryRun(t, plain+values)
+		for _, want := range wanted {
+			if !strings.Contains(said, want) {
+				t.Errorf("with %s, Helm does not say %q, and ends with:\n%s", plain+values, want, said[max(0, len(said)-600):])
+			}
+		}
+	}
+	remove := func(name string) { c.run(t, c.kubectl, "--namespace=default", "delete", "daemonset", name) }
+
+	c.addDaemonSet(t, "multus-networkpolicy", "ghcr.io/k8snetworkplumbingwg/multus-dynamic-networks-controller:v0.3.7")
+	c.addNode(t, "old", corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{ContainerRuntimeVersion: "containerd://1.7.34"}})
+	c.addNode(t, "crio", corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{ContainerRuntimeVersion: "cri-o://1.36.0"}})
+	c.addNode(t, "down", corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}})
+	says("", "Multus (thin)", "When CRI-O restarts", "maxUnavailable: 2\n", "maxSurge: 2\n")
+	says(",cni.install=true,cni.cniVersion=1.1.0", "no pod would start on old, which has containerd 1. Set cni.cniVersion=1.0.0")
+
+	for name, image := range map[string]string{
+		"network":        "registry.example:5000/k8snetworkplumbingwg/multus-cni:v4.3.0-thick@sha256:0",
+		"rke2":           "rancher/hardened-multus-cni:v4.2.4",
+		"kube-multus-ds": "quay.io/openshift-release-dev/ocp-v4.0-art-dev@sha256:0",
+	} {
+		c.addDaemonSet(t, name, image)
+		says("", "the cluster has a Multus already, DaemonSet default/"+name+". Set multus.multusCNI.install=false")
+		remove(name)
+	}
+	c.addDaemonSet(t, "spiderpool-agent", "ghcr.io/spidernet-io/spiderpool/spiderpool-agent:v1.2.1")
+	says(",multus.multusCNI.install=false", "Spiderpool runs as DaemonSet default/spiderpool-agent")
+	remove("spiderpool-agent")
+
+	c.addDaemonSet(t, "multus", "multus")
+	says(",multus.multusCNI.install=false", "Neither Multus nor")
+	c.run(t, c.helm, "install", "holdfast", "./holdfast", "--no-hooks", "--disable-openapi-validation", "--set="+plain+",multus.multusCNI.allowAnother=true")
+	says("", "The cluster has another Multus, DaemonSet default/multus")
 }

@@ -198,19 +198,6 @@ prometheus.io/port: {{ .secure | ternary (dig "prometheus" "port" .port .of) .of
 {{- end -}}
 {{- end }}
 
-{{- /* The values of Spiderpool's chart that are given and belong to a section of
-spiderpool-values.yaml, as a JSON list of lines with their paths and what to write instead.
-Argument: a dict of `context` and `section`. */ -}}
-{{- define "holdfast.spiderpoolValues" -}}
-{{- $lines := list -}}
-{{- range $path, $instead := get (.context.Files.Get "spiderpool-values.yaml" | fromYaml) .section -}}
-{{- $value := $.context.Values -}}
-{{- range splitList "." $path }}{{ $value = get (kindIs "map" $value | ternary $value dict) . }}{{ end -}}
-{{- if $value }}{{ $lines = append $lines (printf "%s: %s" $path $instead) }}{{ end -}}
-{{- end -}}
-{{- $lines | toJson -}}
-{{- end }}
-
 {{- /* The keys of `global` that differ from one of this chart's by a slip of the pen, as a JSON list
 of sentences. Others belong to other charts, which get the same values. */ -}}
 {{- define "holdfast.misspeltGlobals" -}}

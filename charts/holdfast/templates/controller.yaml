@@ -18,7 +18,8 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      maxUnavailable: {{ $agent.maxUnavailable }}
+      # Pods start without a controller. More than half keeps a node that is down from stalling the rollout.
+      maxUnavailable: {{ $agent.maxUnavailable | default "51%" }}
   template:
     metadata:
       labels: {{- include "holdfast.labels" . | nindent 8 }}

@@ -16,10 +16,7 @@ spec:
   selector:
     matchLabels: {{- include "holdfast.selector" . | nindent 6 }}
   # No surge: two agents of one node cannot share the journal.
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxUnavailable: {{ $agent.maxUnavailable }}
+  {{- include "holdfast.rollout" (dict "context" .) | nindent 2 }}
   template:
     metadata:
       labels: {{- include "holdfast.labels" . | nindent 8 }}
@@ -72,6 +69,12 @@ spec:
             {{- if $ownConf }}
             - --conf=/etc/holdfast/cni.conflist
             {{- end }}
+          {{- if dig "installCNI" true (.Values.plugins | default dict) }}
+          env:
+            # Not a flag: an earlier image, which some upgrades leave in the values, would refuse it.
+            - name: HOLDFAST_REFERENCE_PLUGINS
+              value: /usr/local/lib/cni
+          {{- end }}
           securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 16Mi}

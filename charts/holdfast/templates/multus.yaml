@@ -11,6 +11,9 @@
 {{- $thick := eq (include "holdfast.multusType" .) "thick" -}}
 {{- $verbs := $thick | ternary "[get, list, watch]" "[get]" -}}
 {{- $netns := .Values.spiderpoolAgent.netnsHostPath | default "/var/run/netns" -}}
+{{- $paths := include "holdfast.multusDaemonPaths" . | fromJson -}}
+{{- $installed := include "holdfast.installedMultus" . | fromJson -}}
+{{- $plugin := "/var/lib/multus/multus" -}}
 {{- range list $multus.name $installer }}
 apiVersion: v1
 kind: ServiceAccount
@@ -56,6 +59,34 @@ subjects:
     name: {{ . }}
     namespace: {{ $.Release.Namespace }}
   {{- end }}
+---
+# A pod of the DaemonSet finds out whether the account of another Multus on its node still exists, and reports that Multus.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $installer }}
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $installer }}
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $installer }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $installer }}
+    namespace: {{ .Release.Namespace }}
 ---
 # The pods of the DaemonSet get the tokens of the plugin's account.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -144,21 +175,8 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "holdfast.multusSelector" . | nindent 6 }}
-  {{- if $thick }}
-  # A node has one daemon at a time, because both would listen on the same socket.
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxUnavailable: {{ .Values.spiderpoolAgent.maxUnavailable }}
-  {{- else }}
-  # A pod ends after the next one runs. Pods of the first release remove the configuration when they
-  # end, and without one the node would not be ready for as long as the next pod takes to start.
-  updateStrategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxSurge: {{ .Values.spiderpoolAgent.maxUnavailable }}
-      maxUnavailable: 0
-  {{- end }}
+  # The thick plugin has no surge, because two daemons would listen on the same socket.
+  {{- include "holdfast.rollout" (dict "context" . "surge" (not $thick)) | nindent 2 }}
   template:
     metadata:
       labels: {{- include "holdfast.labels" . | nindent 8 }}
@@ -195,6 +213,29 @@ spec:
       securityContext:
         seLinuxOptions: {{- toYaml . | nindent 10 }}
       {{- end }}
+      {{- if $thick }}
+      initContainers:
+        # The daemon would take the socket of another Multus away.
+        - name: wait
+          image: {{ include "holdfast.image" (list . .Values.image) }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/usr/local/bin/holdfast]
+          env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: HOLDFAST_CHECK
+              value: {{ printf "multus-wait --conf-dir=%s --namespace=%s --account=%s" $confDir .Release.Namespace $multus.name | quote }}
+          securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
+          resources:
+            requests: {cpu: 10m, memory: 24Mi}
+            limits: {cpu: 500m, memory: 96Mi}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            {{- include "holdfast.tokenMount" . | nindent 12 }}
+            - name: cni-conf
+              mountPath: {{ $confRoot }}
+              readOnly: true
+      {{- end }}
       containers:
         - name: multus
           image: {{ include "holdfast.image" (list . .Values.multus.image) }}
@@ -205,7 +246,8 @@ spec:
             # On the node it has the name of the thin plugin. So both have the same configuration.
             - --multus-bin-file=/usr/src/multus-cni/bin/multus-shim
             {{- end }}
-            - --cni-bin-dir=/host/opt/cni/bin
+            # Container config tries the plugin, and copies it to the node.
+            - --cni-bin-dir={{ dir $plugin }}
             # The program removes its configuration when it ends. Container config copies it
             # to the node, and replaces a default network that contains Multus or a mesh's plugin.
             - --cni-conf-dir=/run/multus
@@ -243,8 +285,8 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             {{- include "holdfast.tokenMount" . | nindent 12 }}
-            - name: cni-bin
-              mountPath: /host/opt/cni/bin
+            - name: plugin
+              mountPath: {{ dir $plugin }}
             - name: written
               mountPath: /run/multus
             - name: cni-conf
@@ -267,6 +309,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             # The daemon asks for its user, and the image may have no list of users.
             - {name: USER, value: root}
+            # The runtime's values of these two do not reach the daemon.
+            - {name: CNI_PATH, value: {{ join ":" $paths.plugins | quote }}}
+            - {name: PATH, value: {{ join ":" $paths.programs | quote }}}
           securityContext:
             privileged: true
           resources:
@@ -280,11 +325,13 @@ spec:
             - name: node
               mountPath: /hostroot
               mountPropagation: HostToContainer
-            # The daemon looks for these at the paths that they have on the node. Plugins may be links to
-            # a folder beside theirs.
-            - name: plugins
-              mountPath: {{ dir .Values.global.cniBinHostPath }}
+            # The daemon looks for these at the paths that they have on the node.
+            {{- range $i, $path := $paths.mounts }}
+            - name: plugins-{{ $i }}
+              mountPath: {{ $path | quote }}
+              mountPropagation: HostToContainer
               readOnly: true
+            {{- end }}
             - name: netns
               mountPath: {{ $netns }}
               mountPropagation: HostToContainer
@@ -305,6 +352,11 @@ spec:
             - --namespace={{ .Release.Namespace }}
             - --daemonset={{ $multus.name }}
             - --account={{ $multus.name }}
+            {{- /* An earlier image would write the configuration without the plugin. That is harmless only on nodes that
+            have the plugin from an earlier release. For a new installation, this flag makes such an image fail. */}}
+            {{- if and (lookup "v1" "Namespace" "" "kube-system") (or (not $installed) (contains "--plugin=" (toJson $installed))) }}
+            - --plugin={{ $plugin }}
+            {{- end }}
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -321,32 +373,65 @@ spec:
             - name: HOLDFAST_KEEP_MULTUS # not a flag either
               value: "true"
             {{- end }}
-          {{- if not $thick }}
-          # This container gets 5 s to write the configuration before the old pod ends. With minReadySeconds, the
-          # controller of DaemonSets may overlook a surge pod that has become available, and the rollout stalls.
-          lifecycle:
-            postStart: {sleep: {seconds: 5}}
-          {{- end }}
+            - {name: HOLDFAST_MULTUS_PLUGIN, value: {{ $plugin }}}
+            {{- if $thick }}
+            - {name: HOLDFAST_MULTUS_SOCKET_DIR, value: /host/run/multus}
+            - name: HOLDFAST_MULTUS_PLUGIN_DIRS
+              value: /host/opt/cni/bin{{ range $i, $_ := $paths.further }},/host/plugins/{{ $i }}{{ end }}
+            - {name: HOLDFAST_MULTUS_CACHE_DIR, value: /host/var/lib/cni/multus}
+            - {name: HOLDFAST_NETNS_DIR, value: {{ $netns | quote }}}
+            {{- end }}
+            # The command of the probes, which an earlier image ignores.
+            - {name: HOLDFAST_CHECK, value: multus-ready}
+            - {name: HOLDFAST_MULTUS_STATE, value: /run/multus/state}
+          # The first probe never restarts the container. It only looks more often than the second.
+          startupProbe:
+            exec: {command: [/usr/local/bin/holdfast]}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 1000000
+          readinessProbe:
+            exec: {command: [/usr/local/bin/holdfast]}
+            periodSeconds: 15
+            timeoutSeconds: 10
+            failureThreshold: 4
           securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 24Mi}
-            limits: {cpu: 200m, memory: 96Mi}
+            # A trial runs the plugin.
+            limits: {cpu: "1", memory: 256Mi}
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             {{- include "holdfast.tokenMount" . | nindent 12 }}
             - name: cni-bin
               mountPath: /host/opt/cni/bin
+            - name: plugin
+              mountPath: {{ dir $plugin }}
               readOnly: true
             - name: written
               mountPath: /run/multus
-              readOnly: true
             - name: cni-conf
               mountPath: {{ $confRoot }}
+            {{- if $thick }}
+            # The daemon creates the directory of its socket anew at each start.
+            - {name: run, mountPath: /host/run, readOnly: true}
+            - {name: cache, mountPath: /host/var/lib/cni/multus, readOnly: true}
+            - {name: netns, mountPath: {{ $netns | quote }}, readOnly: true}
+            {{- range $i, $path := $paths.mounts }}
+            {{- range $j, $further := $paths.further }}
+            {{- if eq $path $further }}
+            - {name: plugins-{{ $i }}, mountPath: /host/plugins/{{ $j }}, readOnly: true}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- end }}
       volumes:
         {{- include "holdfast.tokenVolume" . | nindent 8 }}
         - name: written
           emptyDir:
             medium: Memory
+        - name: plugin
+          emptyDir: {}
         - name: cni-bin
           hostPath:
             path: {{ .Values.global.cniBinHostPath }}
@@ -361,10 +446,12 @@ spec:
             name: {{ $multus.name }}
         {{- end }}
         {{- if $thick }}
-        {{- range $name, $path := dict "node" "/" "plugins" (dir .Values.global.cniBinHostPath) "netns" $netns "devices" "/var/lib/kubelet/pod-resources" "device-info" "/var/run/k8s.cni.cncf.io" }}
+        {{- $volumes := dict "node" "/" "run" "/run" "cache" "/var/lib/cni/multus" "netns" $netns "devices" "/var/lib/kubelet/pod-resources" "device-info" "/var/run/k8s.cni.cncf.io" }}
+        {{- range $i, $path := $paths.mounts }}{{ $_ := set $volumes (printf "plugins-%d" $i) $path }}{{ end }}
+        {{- range $name, $path := $volumes }}
         - name: {{ $name }}
           hostPath:
-            path: {{ $path }}
+            path: {{ $path | quote }}
             type: DirectoryOrCreate
         {{- end }}
         {{- end }}

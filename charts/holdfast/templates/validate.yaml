@@ -9,7 +9,21 @@
 {{- if and $pool.installIPv4IPPool (not $pool.ipv4Gateway) }}{{ $wrong = append $wrong "cni.type=ptp routes pods through their pool's gateway address: set clusterDefaultPool.ipv4Gateway" }}{{ end -}}
 {{- if and $pool.installIPv6IPPool (not $pool.ipv6Gateway) }}{{ $wrong = append $wrong "cni.type=ptp routes pods through their pool's gateway address: set clusterDefaultPool.ipv6Gateway" }}{{ end -}}
 {{- end -}}
-{{- if and (eq (include "holdfast.multusType" .) "thick") .Values.cni.install (eq .Values.cni.cniVersion "1.1.0") }}{{ $wrong = append $wrong "multus.multusCNI.type=thick and cni.cniVersion=1.1.0: this plugin does not answer the runtime's question for its state, and nodes would be NotReady. Set cni.cniVersion=1.0.0, or multus.multusCNI.type=thin" }}{{ end -}}
+{{- if and .Values.cni.install (eq .Values.cni.cniVersion "1.1.0") -}}
+{{- if and (eq (include "holdfast.multusType" .) "thick") (regexMatch "^v(3|4[.][0-2])[.]" (toString .Values.multus.image.tag)) }}{{ $wrong = append $wrong (printf "multus.multusCNI.type=thick and cni.cniVersion=1.1.0: Multus %s does not answer the runtime's question for its state, and nodes would be NotReady. Set cni.cniVersion=1.0.0, multus.multusCNI.type=thin, or multus.image.tag=v4.3.0" .Values.multus.image.tag) }}{{ end -}}
+{{- $old := list -}}
+{{- range (lookup "v1" "Node" "" "").items -}}
+{{- if hasPrefix "containerd://1." (dig "status" "nodeInfo" "containerRuntimeVersion" "" .) }}{{ $old = append $old .metadata.name }}{{ end -}}
+{{- end -}}
+{{- with $old }}{{ $wrong = append $wrong (printf "cni.cniVersion=1.1.0 needs containerd 2, and no pod would start on %s, which has containerd 1. Set cni.cniVersion=1.0.0" (first .)) }}{{ end -}}
+{{- end -}}
+{{- $others := include "holdfast.otherDaemonSets" . | fromJson -}}
+{{- $multus := .Values.multus.multusCNI -}}
+{{- if and $others.spiderpool .Release.IsInstall -}}
+{{- $wrong = append $wrong (printf "Spiderpool runs as DaemonSet %s. Its plugin, socket and pools have the names of Holdfast's, so both would assign the same addresses. Uninstall it first, as docs/coming-from-another-ipam.md describes" (first $others.spiderpool)) -}}
+{{- else if and $multus.install $others.multus (not $multus.allowAnother) (not (include "holdfast.installedMultus" . | fromJson)) -}}
+{{- $wrong = append $wrong (printf "the cluster has a Multus already, DaemonSet %s. Set multus.multusCNI.install=false to use it. If it runs only on nodes that spiderpoolAgent.nodeSelector leaves out, set multus.multusCNI.allowAnother=true" (first $others.multus)) -}}
+{{- end -}}
 {{- $controller := include "holdfast.controller" . | fromJson -}}
 {{- if has (int $controller.httpPort) (list (int .Values.spiderpoolAgent.httpPort) (int .Values.spiderpoolAgent.webhookPort)) }}{{ $wrong = append $wrong (printf "spiderpoolController.httpPort=%d: an agent or the webhook has this port on the same nodes. Choose another one" (int $controller.httpPort)) }}{{ end -}}
 {{- if and (dig "podResourceInject" "enabled" false $controller) (not .Values.spiderpoolAgent.webhookPort) }}{{ $wrong = append $wrong "spiderpoolController.podResourceInject.enabled=true needs the webhook: set spiderpoolAgent.webhookPort, such as 5722" }}{{ end -}}

@@ -10,8 +10,9 @@ Helm renders the templates of a chart from the last name to the first, so all ot
 {{- if $coordinator.detectGateway }}{{ $_ := set .Values.ipam "enableGatewayDetection" true }}{{ end -}}
 {{- if $coordinator.detectIPConflict }}{{ $_ := set .Values.ipam "enableIPConflictDetection" true }}{{ end -}}
 {{- if and $controller.webhookPort (eq (int $agent.webhookPort) 5722) }}{{ $_ := set $agent "webhookPort" $controller.webhookPort }}{{ end -}}
-{{- $update := dig "updateStrategy" "rollingUpdate" "maxUnavailable" "" $agent -}}
-{{- if and $update (eq (toString $agent.maxUnavailable) "51%") }}{{ $_ := set $agent "maxUnavailable" $update }}{{ end -}}
+{{- /* `helm upgrade --reuse-values` passes 51%, the default of earlier releases. */ -}}
+{{- $update := (($agent.updateStrategy).rollingUpdate).maxUnavailable -}}
+{{- if and $update (has (toString ($agent.maxUnavailable | default "")) (list "" "51%")) }}{{ $_ := set $agent "maxUnavailable" $update }}{{ end -}}
 {{- $image := .Values.multus.multusCNI.image | default dict -}}
 {{- with $image.repository -}}
 {{- $registry := hasKey $image "registry" | ternary $image.registry "ghcr.io" -}}

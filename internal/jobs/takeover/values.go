@@ -17,6 +17,8 @@ type helmValueRules struct {
 	// These maps list the Helm values that Holdfast's chart ignores, refuses or treats differently. Each maps
 	// the dotted path of a value to advice for the user. An entry also covers all values below its path.
 	Ignored, Refused, Differs map[string]string
+	// AlwaysOn lists the ignored values that make a difference when they are false, too.
+	AlwaysOn []string
 }
 
 // helmValueSchema is the part of a JSON schema that lists the allowed Helm values.
@@ -59,7 +61,7 @@ func (c *helmValueRules) reviewValue(path []string, value any) (result FindingCa
 		return FindingNeedsAction, "remove it: the chart has no such value"
 	case name == "ipam.gc.enabled" && value == false:
 		return FindingNeedsAction, "set it to true, or addresses would leak permanently"
-	case isEmptyHelmValue(value):
+	case isEmptyHelmValue(value) && !slices.Contains(c.AlwaysOn, name):
 		return FindingWorksAsBefore, ""
 	}
 	for _, section := range []struct {

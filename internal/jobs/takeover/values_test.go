@@ -94,10 +94,10 @@ func TestValuesFileIsJudgedByItsValues(t *testing.T) {
 	findings := apitest.Must[[]takeover.Finding](t)(takeover.ReviewHelmValues([]byte(`
 ipam: {enableIPv6: true, gc: {enabled: true}, spiderSubnet: {enable: false}}
 spiderpoolAgent: {image: {tag: dev}, tuneSysctlConfig: false, nodeSelector: {kubernetes.io/os: linux}}
-plugins: {installCNI: true}
+plugins: {installCNI: true, installOvsCNI: true}
 unheardOf: 1
 `)))
-	equal(t, []string{"differs: values plugins.installCNI", "differs: values spiderpoolAgent.image.tag", "needed: values unheardOf"}, short(findings))
+	equal(t, []string{"differs: values plugins.installOvsCNI", "differs: values spiderpoolAgent.image.tag", "needed: values unheardOf"}, short(findings))
 	if _, err := takeover.ReviewHelmValues([]byte("a: [")); err == nil {
 		t.Error("a broken file is accepted")
 	}
