@@ -16,11 +16,29 @@ import (
 // noMultus makes Holdfast the cluster's only network plugin.
 const noMultus = "multus.multusCNI.install=false"
 
+// An upgrade keeps the kind of Multus that it finds, so a scenario that chooses thick ends with thin. usualShare
+// replaces the share of e2e/values.yaml by the chart's own.
+const (
+	thin, thick = "multus.multusCNI.type=thin", "multus.multusCNI.type=thick"
+	usualShare  = "spiderpoolAgent.maxUnavailable="
+)
+
+// multusKind returns thin or thick.
+func (s *scenario) multusKind() string {
+	s.Helper()
+	containers, err := s.cluster.Kubectl(s.ctx, "", "--namespace", cluster.Namespace, "get", "daemonset/holdfast-multus", "--output=jsonpath={..containers[*].name}")
+	s.must(err)
+	if slices.Contains(strings.Fields(containers), "daemon") {
+		return thick
+	}
+	return thin
+}
+
 // installed upgrades the release with more arguments for helm until the test
 // ends. That takes a minute.
 func installed(t *testing.T, arguments ...string) {
 	t.Helper()
-	t.Cleanup(func() { upgrade(t) })
+	t.Cleanup(func() { upgrade(t, "--set", thin) })
 	upgrade(t, arguments...)
 }
 

@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
-//scenario:takes 30m
+//scenario:takes 37m
 
 package e2e
 
@@ -21,14 +21,15 @@ import (
 )
 
 // installRelease puts an earlier release in the place of this one. The records of addresses stay.
-func (s *scenario) installRelease(release string) {
+func (s *scenario) installRelease(release string, values ...string) {
 	s.Helper()
 	dir := s.TempDir()
 	s.must(s.cluster.LoadRelease(s.ctx, release, dir))
-	s.Cleanup(func() { upgrade(s.T) })
+	s.Cleanup(func() { upgrade(s.T, "--set", thin) })
 	s.helm("uninstall", cluster.Release, "--wait")
 	s.must(s.kubectl("", "apply", "--server-side", "--force-conflicts", "--filename", dir+"/charts/holdfast/crds"))
-	s.helm("install", cluster.Release, dir+"/charts/holdfast", "--values", dir+"/e2e/values.yaml", "--set", "image.tag="+release, "--wait")
+	s.helm("install", cluster.Release, dir+"/charts/holdfast", "--values", dir+"/e2e/values.yaml", "--wait",
+		"--set", strings.Join(append(values, "image.tag="+release), ","))
 }
 
 // helm changes the release, once more if etcd is too busy to write in time.
@@ -93,14 +94,17 @@ func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) 
 	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
 	}
+	// Its default is the other kind.
+	t.Run("thin", func(t *testing.T) { upgradesAndRollsBack(t, "ea0466c6", thin) })
 }
 
-func upgradesAndRollsBack(t *testing.T, release string) {
-	s := begin(t, "release-"+strings.ReplaceAll(release, ".", "-"))
+func upgradesAndRollsBack(t *testing.T, release string, values ...string) {
+	s := begin(t, fmt.Sprint("release-", strings.ReplaceAll(release, ".", "-"), "-", len(values)))
 	// Multus does not repeat a DEL that has failed while an agent was replaced. The first release has not
 	// recorded the sandbox's network namespace, so the next agent releases the address after 90 s.
 	s.grace = 2 * time.Minute
-	s.installRelease(release)
+	s.installRelease(release, values...)
+	kind := s.multusKind()
 	s.watchAddresses()
 	pool := s.pool("p", "10.6.20.1-10.6.20.120")
 	const size = 6
@@ -117,7 +121,8 @@ func upgradesAndRollsBack(t *testing.T, release string) {
 	ended.Go(func() { others.run(ctx, size) })
 	s.Cleanup(func() { stop(); ended.Wait() })
 
-	toThis := []string{"upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values", "--set", "image.tag=dev", "--wait"}
+	// These values name today's images, and no kind of Multus.
+	toThis := []string{"upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values", "--values=e2e/values.yaml", "--wait"}
 	// Multus' DaemonSet of a992b27 surges and has minReadySeconds. Kubernetes then sometimes leaves an old pod
 	// beside a ready one until its next event, and Helm would wait in vain.
 	back := []string{"rollback", cluster.Release, "1", fmt.Sprintf("--wait=%t", release != "a992b27")}
@@ -130,6 +135,9 @@ func upgradesAndRollsBack(t *testing.T, release string) {
 			s.must(err)
 		}
 		s.agentsServe("")
+		if now := s.multusKind(); now != kind {
+			t.Errorf("helm %s has changed Multus from %s to %s", step[0], kind, now)
+		}
 		s.undisturbed(database, s.ready("db", size))
 		s.undisturbed(web, s.ready("web", size))
 	}
@@ -191,7 +199,7 @@ func TestNodeThatDoesNotAnswerKeepsNoOtherFromItsNewAgent(t *testing.T) {
 		return fmt.Errorf("its conditions are %+v", node.Status.Conditions)
 	})
 	// The share is the chart's own. An annotation has all agents replaced.
-	s.helm("upgrade", cluster.Release, "charts/holdfast", "--values=e2e/values.yaml", "--set", "spiderpoolAgent.maxUnavailable=51%,spiderpoolAgent.podAnnotations.e2e=silent")
+	s.helm("upgrade", cluster.Release, "charts/holdfast", "--values=e2e/values.yaml", "--set", usualShare+",spiderpoolAgent.podAnnotations.e2e=silent")
 	s.agentsServe(silent)
 	after, err := s.cluster.Agents(s.ctx)
 	s.must(err)

@@ -1,0 +1,60 @@
+//go:build e2e
+
+//scenario:covers charts/ internal/jobs/install/
+//scenario:takes 4m
+
+package e2e
+
+import (
+	"context"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// The network's IPAM is in a second directory of plugins, and keeps its addresses on the node's disk.
+const hostLocalNetwork = `
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: on-disk}
+spec:
+  config: '{"cniVersion": "1.0.0", "name": "on-disk", "type": "macvlan", "master": "ens192", "ipam": {"type": "elsewhere", "subnet": "10.9.200.0/24"}}'
+`
+
+// callMultus calls Multus for the network namespace e2e as a runtime does, with the command in CNI_COMMAND.
+const (
+	callMultus = `jq '.plugins[0] + {name, cniVersion}' /etc/cni/net.d/00-multus.conflist | CNI_CONTAINERID=e2e CNI_NETNS=/var/run/netns/e2e CNI_IFNAME=eth0 \
+  CNI_PATH=/opt/cni/bin CNI_ARGS='K8S_POD_NAMESPACE=e2e-thick;K8S_POD_NAME=guest' /opt/cni/bin/multus`
+	onDiskAddress = "/var/lib/cni/networks/on-disk/10.9.200.2"
+)
+
+func TestThickMultusServesCNI110AndASecondDirectoryAndRepeatsDroppedDELs(t *testing.T) {
+	installed(t, "--set", thick+",cni.cniVersion=1.1.0,multus.multusCNI.daemon.pluginHostPaths={/opt/cni-elsewhere}")
+	s := begin(t, "thick")
+	node := s.workers()[0]
+	onNode := func(script string) {
+		t.Helper()
+		_, err := s.cluster.OnNode(s.ctx, node, script)
+		s.must(err)
+	}
+	t.Cleanup(func() { onNode("rm -rf /opt/cni-elsewhere/* /var/lib/cni/networks/on-disk") })
+	onNode("cp /opt/cni/bin/host-local /opt/cni-elsewhere/elsewhere; export CNI_COMMAND=STATUS; " + callMultus)
+	s.must(s.kubectl(hostLocalNetwork, "apply", "--filename=-"))
+	s.deployment("web", 3, template("web", s.pool("p", "10.6.26.1-10.6.26.60"), spread))
+	s.ready("web", 3)
+
+	// The runtime of these nodes would repeat a DEL itself, and CRI-O does not. So the scenario is the runtime of
+	// this pod, which has the node's network for the kubelet.
+	s.bare("guest", template("guest", "", func(t *corev1.PodTemplateSpec) {
+		t.Annotations = map[string]string{networkAnnotation: s.namespace + "/on-disk"}
+		t.Spec.NodeName, t.Spec.HostNetwork = node, true
+	}))
+	onNode("ip netns add e2e; export CNI_COMMAND=ADD; " + callMultus)
+	onNode(`mv /run/multus/multus.sock{,.away}; export CNI_COMMAND=DEL; ` + callMultus + `
+test -e ` + onDiskAddress + `; ip netns delete e2e; mv /run/multus/multus.sock{.away,}`)
+	s.must(s.kubectl("", "delete", "pod", "guest"))
+	s.await(patience, "the address is free", func(ctx context.Context) error {
+		_, err := s.cluster.OnNode(ctx, node, "test ! -e "+onDiskAddress)
+		return err
+	})
+}
