@@ -29,6 +29,8 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	r.types(install, "Verify a release")
 	r.types(upgrade, "Upgrade")
 	r.types(upgrade, "Roll back")
+	r.types(upgrade, "A pilot on some nodes")
+	r.types(upgrade, "A pilot on some nodes")
 	r.keeps(has)
 	r.toSpiderpoolAndBack()
 	r.keeps(has)
