@@ -25,12 +25,18 @@ list of the context and the values of the image. */ -}}
 {{- printf "%s:%v" $repository $image.tag | quote -}}
 {{- end }}
 
+{{- /* A text as the value of a label, which has at most 63 characters of a few kinds, and a letter or digit at
+each end. Flux adds a plus sign and a digest to the version of a chart from an OCI registry. */ -}}
+{{- define "holdfast.labelValue" -}}
+{{- regexReplaceAll "[^-._0-9A-Za-z]" . "_" | trunc 63 | trimAll "-._" | quote -}}
+{{- end }}
+
 {{- define "holdfast.labels" -}}
 app.kubernetes.io/name: holdfast
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/version: {{ include "holdfast.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ include "holdfast.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end }}
 
 {{- /* Containers run as root, which owns the directories on the node, without any capability. */ -}}
