@@ -43,6 +43,15 @@ image:
 # Names of Secrets in the release's namespace for pulling images.
 imagePullSecrets: []
 
+flowControl:
+  # Give the requests of agents and Multus their own priority level in the API servers, so
+  # that pod starts do not queue behind other clients.
+  enabled: true
+  # That level's share of an API server. Kubernetes' own levels have 245 together.
+  shares: 40
+  # Further service accounts for that level, as namespace/name, such as that of your own Multus.
+  otherAccounts: []
+
 ipam:
   # Assign IPv4 addresses. If false, IPv4 pools are ignored.
   enableIPv4: true
