@@ -30,6 +30,7 @@ func TestChart(t *testing.T) {
 	claim(t, "upgrades", func(t *testing.T) { upgradeClaims(t, c) })
 	claim(t, "Argo CD", func(t *testing.T) { argoClaims(t, c) })
 	claim(t, "Flux", func(t *testing.T) { fluxClaims(t, c) })
+	claim(t, "flow control", func(t *testing.T) { flowClaims(t, c) })
 	claim(t, "privileges", func(t *testing.T) { privilegeClaims(t, c) })
 	claim(t, "platforms", func(t *testing.T) { platformClaims(t, c) })
 	claim(t, "values", func(t *testing.T) { valueClaims(t, c) })

@@ -28,6 +28,9 @@ type reusable struct {
 
 // isServersOwn reports whether the API server keeps a key up to date by itself.
 func isServersOwn(key string) bool {
+	if path.Base(key) == "holdfast" { // The chart has a FlowSchema and a priority level of this name.
+		return false
+	}
 	return slices.ContainsFunc([]string{
 		"apiregistration.k8s.io/", "flowschemas/", "prioritylevelconfigurations/", "peerserverleases/",
 		"leases/kube-system/apiserver-", "configmaps/kube-system/kube-apiserver-", "configmaps/kube-system/extension-apiserver-",
