@@ -195,6 +195,7 @@ func TestAPIServerGoesByThePolicies(t *testing.T) {
 	}
 	for account, write := range map[string]func(*testing.T, kubernetes.Interface){
 		"holdfast": s.agentWrites, "holdfast-multus": s.multusWrites, "holdfast-multus-installer": s.installerWrites,
+		"holdfast-controller": s.controllerWrites,
 	} {
 		kube, err := kubernetes.NewForConfig(s.as(account))
 		if err != nil {

@@ -23,6 +23,7 @@ rules:
     resources: [nodes]
     verbs: [get, list, watch]
   # A new node loses the taint holdfast.dev/agent-not-ready, and gets its number for pools with spec.perNode.
+  # The policy holdfast-nodes refuses every other change.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [patch]

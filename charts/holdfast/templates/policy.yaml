@@ -396,6 +396,41 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
 {{- end }}
 {{- end }}
 {{- /*
+RBAC cannot limit the controller's patches of Nodes to some fields. With other labels and taints it could draw
+any pod to a node or evict all pods, and with an owner it could have a Node deleted.
+*/}}
+---
+{{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-nodes" "account" "holdfast-controller") }}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [nodes]
+        operations: [UPDATE]
+  variables:
+    {{- include "holdfast.policyMetadata" . | nindent 4 }}
+    - name: specs
+      expression: "[oldObject, object].map(o, dyn(o).?spec.orValue({}))"
+    - name: taints
+      expression: variables.specs.map(s, s.?taints.orValue([]))
+  validations:
+    - expression: |-
+        variables.labels.all(m, m.all(k, k == 'holdfast.dev/node-number' || variables.labels[0][?k] == variables.labels[1][?k])) &&
+        variables.annotations.all(m, m.all(k, k == 'holdfast.dev/assigned-node-number' || variables.annotations[0][?k] == variables.annotations[1][?k]))
+      reason: Forbidden
+      message: the controller changes no label or annotation of a Node but those of its number.
+    - expression: |-
+        variables.taints[1] == variables.taints[0] ||
+        variables.taints[1] == variables.taints[0].filter(t, t.key != 'holdfast.dev/agent-not-ready')
+      reason: Forbidden
+      message: the controller adds no taint, and removes only holdfast.dev/agent-not-ready.
+    - expression: |-
+        variables.specs.all(s, s.all(k, k == 'taints' || variables.specs[0][?k] == variables.specs[1][?k])) &&
+        variables.metadata[0].?finalizers.orValue([]) == variables.metadata[1].?finalizers.orValue([]) &&
+        variables.metadata[0].?ownerReferences.orValue([]) == variables.metadata[1].?ownerReferences.orValue([])
+      reason: Forbidden
+      message: the controller leaves the owners, the finalizers and the rest of the spec of a Node as they are.
+{{- /*
 The controller deletes a pod that cannot start because its node affinity is missing or out of date (package
 internal/controller/placement). RBAC cannot limit that right to some pods, so a policy does. The controller has no
 right to evict, because a policy does not see the pod of an eviction.
