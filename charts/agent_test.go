@@ -115,6 +115,6 @@ func agentClaims(t *testing.T, c *chart) {
 		for _, key := range []string{agent, multus} {
 			equal(t, "affinity of "+key, r.pod(t, key).Affinity, &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}})
 		}
-		equal(t, "affinity of "+controller, r.pod(t, controller).Affinity, nil)
+		equal(t, "affinity of "+controller, r.pod(t, controller).Affinity, c.render(t).pod(t, controller).Affinity)
 	})
 }

@@ -13,12 +13,9 @@ import (
 func controllerClaims(t *testing.T, c *chart) {
 	claim(t, "it has an account of its own", func(t *testing.T) {
 		users := where(c.render(t).pods(), func(pod corev1.PodSpec) bool { return pod.ServiceAccountName == "holdfast-controller" })
-		equal(t, "pods with the account holdfast-controller", users, []string{controller})
+		equal(t, "pods with the account holdfast-controller", users, []string{controller, loneController})
 	})
-	claim(t, "it runs on any node if helm asks no cluster", func(t *testing.T) {
-		selected := c.render(t, `--set-json=spiderpoolController.nodeSelector={"node-role.kubernetes.io/control-plane":""}`)
-		absent(t, mentions(t, "node-role.kubernetes.io/control-plane"), c.render(t), selected)
-	})
+	claim(t, "without a cluster to ask", func(t *testing.T) { schedulingClaims(t, c) })
 	claim(t, "it and the jobs can be kept to trusted nodes", func(t *testing.T) {
 		r := c.render(t, "--set-string=spiderpoolController.nodeSelector.trusted=yes")
 		trusted := where(r.pods(), func(pod corev1.PodSpec) bool { return pod.NodeSelector["trusted"] == "yes" })
@@ -28,7 +25,7 @@ func controllerClaims(t *testing.T, c *chart) {
 		r := c.render(t, "spiderpoolController=null")
 		hasFlag(t, r.container(t, controller, "controller"), "--http-address", ":5720")
 		critical := where(r.pods(), func(pod corev1.PodSpec) bool { return pod.PriorityClassName == "system-cluster-critical" })
-		equal(t, "pods of the class system-cluster-critical", critical, []string{controller, awaitJob, certificateJob})
+		equal(t, "pods of the class system-cluster-critical", critical, []string{controller, loneController, awaitJob, certificateJob})
 	})
 	claim(t, "it may read Cilium's ConfigMap elsewhere", func(t *testing.T) {
 		r := c.render(t, "global.ciliumConfigMap=cilium/conf")
@@ -70,7 +67,7 @@ func webhookClaims(t *testing.T, c *chart) {
 	claim(t, "the controller serves it", func(t *testing.T) {
 		r := c.render(t)
 		hasFlag(t, r.container(t, controller, "controller"), "--webhook-address", ":5722")
-		equal(t, "containers with --webhook-address", flags("--webhook-address")(r), []string{controller + "/controller"})
+		equal(t, "containers with --webhook-address", flags("--webhook-address")(r), []string{controller + "/controller", loneController + "/controller"})
 	})
 	claim(t, "API servers go on if it fails", func(t *testing.T) {
 		policies := map[string]*admissionv1.FailurePolicyType{}

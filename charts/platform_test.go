@@ -31,7 +31,7 @@ func platformClaims(t *testing.T, c *chart) {
 			security := pod.SecurityContext
 			return security != nil && security.SELinuxOptions != nil && security.SELinuxOptions.Type == "spc_t"
 		})
-		equal(t, "pods of the type spc_t", unconfined, []string{agent, controller, multus})
+		equal(t, "pods of the type spc_t", unconfined, []string{agent, controller, multus, loneController})
 	})
 	claim(t, "RKE2 has the usual directories", func(t *testing.T) {
 		r := c.render(t, "platform=rke2")

@@ -30,6 +30,8 @@ func privilegeClaims(t *testing.T, c *chart) {
 		equal(t, "capabilities", got, map[string]*corev1.Capabilities{
 			agent + "/agent":                        only(),
 			controller + "/controller":              only(),
+			loneController + "/controller":          only(),
+			loneController + "/ports":               only(),
 			awaitJob + "/await-agents":              only(),
 			certificateJob + "/webhook-certificate": only(),
 			// This container restores the network of the node and of its pods.

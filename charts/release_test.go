@@ -34,6 +34,8 @@ const (
 	multus         = "DaemonSet/holdfast-multus"
 	awaitJob       = "Job/holdfast-await-agents"
 	certificateJob = "Job/holdfast-webhook-certificate"
+	// loneController exists only if the values name no nodes for the controller.
+	loneController = "Deployment/holdfast-controller"
 )
 
 // A release has the rendered objects by kind and name, such as DaemonSet/holdfast. The name of a
@@ -133,12 +135,14 @@ func (r release) keys(prefix string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r)), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 }
 
-// pods returns the pod of each DaemonSet and job, by the key of that object.
+// pods returns the pod of each DaemonSet, Deployment and job, by the key of that object.
 func (r release) pods() map[string]corev1.PodSpec {
 	pods := map[string]corev1.PodSpec{}
 	for key, object := range r {
 		switch object := object.(type) {
 		case *appsv1.DaemonSet:
+			pods[key] = object.Spec.Template.Spec
+		case *appsv1.Deployment:
 			pods[key] = object.Spec.Template.Spec
 		case *batchv1.Job:
 			pods[key] = object.Spec.Template.Spec

@@ -53,6 +53,8 @@ func valueClaims(t *testing.T, c *chart) {
 			agent + "/agent":                        own,
 			agent + "/node-network":                 own,
 			controller + "/controller":              own,
+			loneController + "/controller":          own,
+			loneController + "/ports":               own,
 			multus + "/multus":                      "registry.example/mirror/k8snetworkplumbingwg/multus-cni",
 			multus + "/config":                      own,
 			awaitJob + "/await-agents":              own,

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
 // argoCD runs the repository server and the application controller. The repository is a directory of the node.
@@ -96,11 +98,35 @@ func (s *site) installByArgoCD() {
 	s.apply(application)
 	s.awaitSync(commit)
 	s.kubectl("get", "spiderippool", "default-v4-ippool")
+	s.awaitOnlyController(controlPlane)
+}
+
+// awaitOnlyController waits until there is one controller, which leads and whose node matches a regular expression.
+func (s *site) awaitOnlyController(node string) {
+	s.Helper()
+	pods := []string{"--namespace", cluster.Namespace, "get", "pods", "--selector=app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller"}
+	s.awaitOutput(2*time.Minute, "^"+node+"$", append(pods, "--output=jsonpath={.items[*].spec.nodeName}")...)
+	name := s.kubectl(append(pods, "--output=jsonpath={.items[*].metadata.name}")...)
+	s.awaitOutput(2*time.Minute, name, "--namespace", cluster.Namespace, "get", "lease", "holdfast", "--output=jsonpath={.spec.holderIdentity}")
+}
+
+// moveControllerToWorker first replaces the controller's pod, which has to return to the control plane
+// although its predecessor still has the ports there.
+func (s *site) moveControllerToWorker() {
+	replace := func(node string) {
+		s.kubectl("--namespace", cluster.Namespace, "delete", "pods", "--selector=app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller")
+		s.awaitOnlyController(node)
+	}
+	replace(controlPlane)
+	s.kubectl("cordon", controlPlane)
+	defer s.kubectl("uncordon", controlPlane)
+	replace("(" + worker + "|" + otherWorker + ")")
 }
 
 func (s *site) upgradeByArgoCD() {
 	pods := s.startEveryKind()
-	s.awaitSync(s.commitChart(argoValues + "spiderpoolAgent: {podAnnotations: {upgrade: first}}"))
+	s.awaitSync(s.commitChart(argoValues + "spiderpoolAgent: {podAnnotations: {upgrade: first}}\nspiderpoolController: {podAnnotations: {upgrade: first}}"))
+	s.awaitOnlyController(controlPlane)
 	s.checkUndisturbed(pods)
 	s.restartKeepsAddresses("app in (eth0-on-lan, net1-on-lan)", 2)
 	s.checkRecords()

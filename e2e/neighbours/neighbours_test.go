@@ -51,6 +51,7 @@ func TestArgoCDBesideKubeRouterAndALaterIstio(t *testing.T) {
 		step{"every kind of pod joins the mesh", (*site).joinMesh},
 		step{"Istio gets its own file", (*site).giveIstioItsOwnFile},
 		step{"every kind of pod joins the mesh again", (*site).joinMesh},
+		step{"a worker runs the controller if the control plane cannot", (*site).moveControllerToWorker},
 		step{"Argo CD upgrades", (*site).upgradeByArgoCD},
 		step{"Argo CD uninstalls", (*site).uninstallByArgoCD},
 	)

@@ -176,19 +176,47 @@ or `unknown` because Helm asks no cluster (`helm template`). */ -}}
 {{- end }}
 
 {{- /* Where pods with the rights of the cluster's duties run: a part of a pod's spec. Argument: a
-dict of `context` and `nodes`, the result of holdfast.trustedNodes. */ -}}
+dict of `context` and `nodes`, the result of holdfast.trustedNodes, or `nowhere`. */ -}}
 {{- define "holdfast.onTrustedNodes" -}}
 {{- $controller := include "holdfast.controller" .context | fromJson -}}
 {{- $affinity := $controller.affinity | default dict -}}
-{{- if eq .nodes "control-plane" -}}
-{{- $terms := list (dict "matchExpressions" (list (dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists"))) -}}
-{{- $_ := set $affinity "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" $terms)) -}}
+{{- $tolerations := $controller.tolerations -}}
+{{- $role := "node-role.kubernetes.io/control-plane" -}}
+{{- $labels := list (dict "key" $role "operator" "Exists") -}}
+{{- /* A kubelet can give its Node almost any label, but no Node both has and lacks one. */ -}}
+{{- if eq .nodes "nowhere" }}{{ $labels = append $labels (dict "key" $role "operator" "DoesNotExist") }}{{ end -}}
+{{- $term := dict "matchExpressions" $labels -}}
+{{- if eq .nodes "control-plane" "nowhere" -}}
+{{- $_ := set $affinity "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" (list $term))) -}}
+{{- else if eq .nodes "unknown" -}}
+{{- $_ := set $affinity "nodeAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "preference" $term))) -}}
+{{- $tolerations = include "holdfast.livingTolerations" $tolerations | fromJsonArray -}}
 {{- end -}}
 {{- $where := dict "priorityClassName" $controller.priorityClassName -}}
 {{- with $controller.nodeSelector }}{{ $_ := set $where "nodeSelector" . }}{{ end -}}
 {{- with $affinity }}{{ $_ := set $where "affinity" . }}{{ end -}}
-{{- with $controller.tolerations }}{{ $_ := set $where "tolerations" . }}{{ end -}}
+{{- with $tolerations }}{{ $_ := set $where "tolerations" . }}{{ end -}}
 {{- toYaml $where -}}
+{{- end }}
+
+{{- /* The tolerations of a pod whose node the scheduler chooses, as JSON. A pod that tolerates every taint would
+be placed on a node that is down, and never leave it. So such a toleration is narrowed to the taints of control
+planes, and of new nodes, which may wait for Holdfast. Argument: the tolerations of the values. */ -}}
+{{- define "holdfast.livingTolerations" -}}
+{{- $all := list -}}
+{{- range $given := . -}}
+{{- if $given.key -}}
+{{- $all = append $all $given -}}
+{{- else -}}
+{{- range list "node-role.kubernetes.io/control-plane" "node-role.kubernetes.io/master" "node-role.kubernetes.io/etcd" "CriticalAddonsOnly"
+  "holdfast.dev/agent-not-ready" "node.cilium.io/agent-not-ready" "node.cloudprovider.kubernetes.io/uninitialized" "node.kubernetes.io/network-unavailable" -}}
+{{- $all = append $all (merge (dict "key" .) $given) -}}
+{{- end -}}
+{{- $all = append $all (dict "key" "node.kubernetes.io/not-ready" "operator" "Exists" "effect" "NoSchedule") -}}
+{{- $all = append $all (dict "key" "node.kubernetes.io/unreachable" "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 30) -}}
+{{- end -}}
+{{- end -}}
+{{- uniq $all | toJson -}}
 {{- end }}
 
 {{- /* The annotations by which a Prometheus finds pods, if they are wanted. Arguments: `of`, the
