@@ -1,5 +1,5 @@
 // Package neighbours tests Holdfast beside the programs that other people's clusters have: another network
-// plugin, an older Kubernetes, other versions of Helm, Argo CD, Istio, an operator, and CRI-O's CNI library.
+// plugin, an older Kubernetes, other versions of Helm, Argo CD, Flux, Istio, an operator, and CRI-O's CNI library.
 //
 // Each test in neighbours_test.go replaces the kind cluster by one with a strict rp_filter on nodes and in pods, and installs the
 // chart with its default values. The tests need the build tag e2e, root, and micromamba:

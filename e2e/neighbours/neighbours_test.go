@@ -37,6 +37,9 @@ func TestNewestKubernetesAndHelmBesideFlannelAndAnEarlierIstio(t *testing.T) {
 		step{"a pod keeps its routes when host-local is replaced", (*site).replaceHostLocal},
 		step{"CloudNativePG's pods keep their addresses", func(s *site) { s.runPostgres(newestHelm) }},
 		step{"Helm uninstalls", func(s *site) { s.uninstall(newestHelm) }},
+		step{"Flux installs", (*site).installByFlux},
+		step{"Flux upgrades", (*site).upgradeByFlux},
+		step{"Flux uninstalls", (*site).uninstallByFlux},
 	)
 }
 
