@@ -167,7 +167,7 @@ manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover 
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/manual.json -- -vet=off -count 1 -timeout 60m -run Manual ./...
 
 .PHONY: neighbours
-neighbours: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## Holdfast beside real flannel, kube-router, Istio, CloudNativePG and Argo CD, with the oldest and newest Kubernetes and Helm (needs micromamba; replaces the kind cluster; RUN=ArgoCD or SKIP=ArgoCD select tests)
+neighbours: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## Holdfast beside real flannel, kube-router, Istio, CloudNativePG, Argo CD and Flux, with the oldest and newest Kubernetes and Helm (needs micromamba; replaces the kind cluster; RUN=ArgoCD or SKIP=ArgoCD select tests)
 	@mkdir -p $(RESULTS)
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/neighbours.json -- -tags e2e -vet=off -count 1 -timeout 3h -run '$(RUN)' -skip '$(SKIP)' ./e2e/neighbours
 

@@ -17,7 +17,7 @@ const (
 	watchesPerSeat = 10
 	secondsPerSeat = 0.005
 	// ownSeats are the seats that an API server with its default settings keeps for
-	// agents in kube-system (level workload-high). It lends them more while
+	// the chart's level (600 × 48 of 293 shares). It lends them more while
 	// other levels have some to spare.
 	ownSeats = 98
 )

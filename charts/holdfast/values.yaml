@@ -48,7 +48,7 @@ flowControl:
   # that pod starts do not queue behind other clients.
   enabled: true
   # That level's share of an API server. Kubernetes' own levels have 245 together.
-  shares: 40
+  shares: 48
   # Further service accounts for that level, as namespace/name, such as that of your own Multus.
   otherAccounts: []
 
@@ -186,7 +186,8 @@ spiderpoolController:
     kubernetes.io/os: linux
   # Affinity of these pods. A nodeAffinity also selects trusted nodes.
   affinity: {}
-  # Tolerations of these pods.
+  # Tolerations of these pods. Under Argo CD, one without a key is narrowed unless you select nodes:
+  # see docs/security.md.
   tolerations:
     - operator: Exists
   # TCP port on these nodes for /healthz, /readyz and /metrics.

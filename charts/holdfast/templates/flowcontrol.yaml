@@ -20,7 +20,7 @@ metadata:
 spec:
   type: Limited
   limited:
-    nominalConcurrencyShares: {{ dig "shares" 40 $values | int }}
+    nominalConcurrencyShares: {{ dig "shares" 48 $values | int }}
     lendablePercent: 50
     limitResponse:
       type: Queue
