@@ -87,6 +87,31 @@ spec:
                 maximum: 4294967295
                 minimum: 1
                 type: integer
+              logOptions:
+                description: LogOptions has no effect, because Holdfast's plugins
+                  write no log files.
+                properties:
+                  logFileMaxAge:
+                    description: LogFileMaxAge has no effect.
+                    format: int32
+                    type: integer
+                  logFileMaxCount:
+                    description: LogFileMaxCount has no effect.
+                    format: int32
+                    type: integer
+                  logFileMaxSize:
+                    description: LogFileMaxSize has no effect.
+                    format: int32
+                    type: integer
+                  logFilePath:
+                    description: LogFilePath has no effect.
+                    maxLength: 4096
+                    type: string
+                  logLevel:
+                    description: LogLevel has no effect.
+                    maxLength: 16
+                    type: string
+                type: object
               mode:
                 default: auto
                 description: |-

@@ -169,6 +169,31 @@ spec:
                     maximum: 4294967295
                     minimum: 1
                     type: integer
+                  logOptions:
+                    description: LogOptions has no effect, because Holdfast's plugins
+                      write no log files.
+                    properties:
+                      logFileMaxAge:
+                        description: LogFileMaxAge has no effect.
+                        format: int32
+                        type: integer
+                      logFileMaxCount:
+                        description: LogFileMaxCount has no effect.
+                        format: int32
+                        type: integer
+                      logFileMaxSize:
+                        description: LogFileMaxSize has no effect.
+                        format: int32
+                        type: integer
+                      logFilePath:
+                        description: LogFilePath has no effect.
+                        maxLength: 4096
+                        type: string
+                      logLevel:
+                        description: LogLevel has no effect.
+                        maxLength: 16
+                        type: string
+                    type: object
                   mode:
                     default: auto
                     description: |-
@@ -313,7 +338,7 @@ spec:
                 default: false
                 description: |-
                   DisableIPAM leaves the network's interfaces without addresses. It is
-                  ignored for the type custom.
+                  ignored for the type custom, and if ipam is set.
                 type: boolean
               enableCoordinator:
                 default: true
@@ -379,6 +404,43 @@ spec:
                     type: string
                 required:
                 - resourceName
+                type: object
+              ipam:
+                description: |-
+                  IPAM has the settings of the network's IPAM plugin. It is ignored for the
+                  type custom.
+                properties:
+                  enabled:
+                    default: true
+                    description: |-
+                      Enabled gives the network's interfaces addresses, whatever disableIPAM
+                      says.
+                    type: boolean
+                  logOptions:
+                    description: LogOptions has no effect, because Holdfast's plugins
+                      write no log files.
+                    properties:
+                      logFileMaxAge:
+                        description: LogFileMaxAge has no effect.
+                        format: int32
+                        type: integer
+                      logFileMaxCount:
+                        description: LogFileMaxCount has no effect.
+                        format: int32
+                        type: integer
+                      logFileMaxSize:
+                        description: LogFileMaxSize has no effect.
+                        format: int32
+                        type: integer
+                      logFilePath:
+                        description: LogFilePath has no effect.
+                        maxLength: 4096
+                        type: string
+                      logLevel:
+                        description: LogLevel has no effect.
+                        maxLength: 16
+                        type: string
+                    type: object
                 type: object
               ipoib:
                 description: IPoIB is a network of IP over InfiniBand interfaces.

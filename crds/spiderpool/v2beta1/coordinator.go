@@ -124,6 +124,10 @@ type CoordinatorSpec struct {
 	// +kubebuilder:validation:Minimum=68
 	// +kubebuilder:validation:Maximum=65535
 	VethMTU *int64 `json:"vethMTU,omitempty"`
+
+	// LogOptions has no effect, because Holdfast's plugins write no log files.
+	// +optional
+	LogOptions *LogOptions `json:"logOptions,omitempty"`
 }
 
 // PolicyRoute is a route in the routing table of one interface.

@@ -126,10 +126,15 @@ type MultusConfigSpec struct {
 	SinglePlugin bool `json:"singlePlugin,omitempty"`
 
 	// DisableIPAM leaves the network's interfaces without addresses. It is
-	// ignored for the type custom.
+	// ignored for the type custom, and if ipam is set.
 	// +optional
 	// +kubebuilder:default=false
 	DisableIPAM bool `json:"disableIPAM,omitempty"`
+
+	// IPAM has the settings of the network's IPAM plugin. It is ignored for the
+	// type custom.
+	// +optional
+	IPAM *NetworkIPAM `json:"ipam,omitempty"`
 
 	// Coordinator has the coordinator's settings for this network. Missing settings are taken from the
 	// SpiderCoordinator.
@@ -151,6 +156,40 @@ type MultusConfigSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=65536
 	CustomCNI string `json:"customCNI,omitempty"`
+}
+
+// NetworkIPAM has the settings of a network's IPAM plugin.
+type NetworkIPAM struct {
+	// Enabled gives the network's interfaces addresses, whatever disableIPAM
+	// says.
+	// +optional
+	// +kubebuilder:default=true
+	Enabled *bool `json:"enabled,omitempty"`
+	// LogOptions has no effect, because Holdfast's plugins write no log files.
+	// +optional
+	LogOptions *LogOptions `json:"logOptions,omitempty"`
+}
+
+// LogOptions describes the log file of one of Spiderpool's plugins. Holdfast
+// stores it, so that Spiderpool's manifests apply.
+type LogOptions struct {
+	// LogLevel has no effect.
+	// +optional
+	// +kubebuilder:validation:MaxLength=16
+	LogLevel string `json:"logLevel,omitempty"`
+	// LogFilePath has no effect.
+	// +optional
+	// +kubebuilder:validation:MaxLength=4096
+	LogFilePath string `json:"logFilePath,omitempty"`
+	// LogFileMaxSize has no effect.
+	// +optional
+	LogFileMaxSize *int32 `json:"logFileMaxSize,omitempty"`
+	// LogFileMaxAge has no effect.
+	// +optional
+	LogFileMaxAge *int32 `json:"logFileMaxAge,omitempty"`
+	// LogFileMaxCount has no effect.
+	// +optional
+	LogFileMaxCount *int32 `json:"logFileMaxCount,omitempty"`
 }
 
 // SubInterface is a network of interfaces that share an interface of the node.

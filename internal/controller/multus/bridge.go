@@ -40,7 +40,7 @@ func bridgePlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 		PreserveDefaultVlan: valueOrZero(b.VlanID) == 0, DisableContainerInterface: true, LocalBridge: b.Local,
 	}
 	plugins := []any{bridge}
-	if !spec.DisableIPAM {
+	if hasIPAM(spec) {
 		plugins = append(plugins, holdfastQuietPluginConf{
 			Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}, MainPlugin: bridge,
 		})

@@ -19,7 +19,7 @@ func addLinkChecks(spec *v2beta1.MultusConfigSpec, plugins []any) []any {
 		return append([]any{ifacer}, plugins[1:]...)
 	}
 	takesVLAN := spec.Vlan != nil && spec.Vlan.VlanMode != "auto"
-	needsCheck := spec.DisableIPAM || spec.Bridge != nil || takesVLAN
+	needsCheck := !hasIPAM(spec) || spec.Bridge != nil || takesVLAN
 	if !needsCheck || spec.SinglePlugin {
 		return plugins
 	}
@@ -27,7 +27,7 @@ func addLinkChecks(spec *v2beta1.MultusConfigSpec, plugins []any) []any {
 	check := ifacerPlugin{Type: "ifacer", Interfaces: []string{"lo"}, MainPlugin: plugins[0]}
 	plugins = slices.Insert(plugins, 0, any(check))
 	addsBridgePort := spec.Bridge != nil || spec.OVS != nil
-	if spec.DisableIPAM && addsBridgePort {
+	if !hasIPAM(spec) && addsBridgePort {
 		plugins = append(plugins, check) // The second run sets the MTU of the new port, as an IPAM would.
 	}
 	return plugins

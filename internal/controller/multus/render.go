@@ -281,6 +281,15 @@ func checkSpecMatchesCNIType(spec *v2beta1.MultusConfigSpec) error {
 	return nil
 }
 
+// hasIPAM reports whether a network's interfaces get addresses. As in Spiderpool, spec.ipam.enabled takes precedence
+// over spec.disableIPAM.
+func hasIPAM(spec *v2beta1.MultusConfigSpec) bool {
+	if spec.IPAM != nil && spec.IPAM.Enabled != nil {
+		return *spec.IPAM.Enabled
+	}
+	return !spec.DisableIPAM
+}
+
 type ipamConf struct {
 	Type              string   `json:"type"`
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool,omitempty"`
@@ -291,9 +300,9 @@ type ipamConf struct {
 }
 
 // buildIPAMConf returns the ipam section of a plugin's configuration. It returns nil, which omits the
-// section, if spec.disableIPAM is set.
+// section, for a network without an IPAM.
 func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) *ipamConf {
-	if spec.DisableIPAM {
+	if !hasIPAM(spec) {
 		return nil
 	}
 	conf := &ipamConf{Type: "spiderpool"}

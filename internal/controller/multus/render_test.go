@@ -124,3 +124,30 @@ func TestWrongAnnotationIsRefusedWithAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestIPAMEnabledTakesPrecedenceOverDisableIPAM(t *testing.T) {
+	for _, network := range []string{
+		`cniType: macvlan, macvlan: {master: [a]}`, `cniType: ipvlan, ipvlan: {master: [a], vlanID: 7}`, `cniType: vlan, vlan: {master: [a]}`,
+		`cniType: sriov, sriov: {resourceName: a/b}`, `cniType: ib-sriov, ibsriov: {resourceName: a/b}`, `cniType: ipoib, ipoib: {master: a}`,
+		`cniType: ovs, ovs: {bridge: a}`, `cniType: bridge, bridge: {name: a}`,
+	} {
+		render := func(keys string) string {
+			rendered, err := multus.Render(multusConfig(t, "x", "{"+network+", "+keys+"}"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return rendered.Config
+		}
+		with, without := render(`disableIPAM: false`), render(`disableIPAM: true`)
+		for keys, want := range map[string]string{
+			`ipam: {enabled: false}`:                   without,
+			`ipam: {enabled: true}, disableIPAM: true`: with,
+			`ipam: {}, disableIPAM: true`:              without,
+			`ipam: {logOptions: {logLevel: debug}}`:    with,
+		} {
+			if got := render(keys); got != want {
+				t.Errorf("%s, %s is rendered as\n%s, want\n%s", network, keys, got, want)
+			}
+		}
+	}
+}
