@@ -433,14 +433,20 @@ func TestMacvlanIsCheckedHoweverItsMasterIsGiven(t *testing.T) {
 // firstPluginOf returns the configuration that a runtime passes to the first plugin of a list, with further keys.
 func firstPluginOf(t *testing.T, list string, keys map[string]any) string {
 	t.Helper()
+	return pluginOf(t, list, 0, keys)
+}
+
+// pluginOf is firstPluginOf for the plugin at an index.
+func pluginOf(t *testing.T, list string, index int, keys map[string]any) string {
+	t.Helper()
 	var conf struct{ Plugins []map[string]any }
 	if err := json.Unmarshal([]byte(list), &conf); err != nil {
 		t.Fatal(err)
 	}
-	first := conf.Plugins[0]
-	first["cniVersion"], first["name"] = "0.3.1", "lan"
-	maps.Copy(first, keys)
-	text, err := json.Marshal(first)
+	plugin := conf.Plugins[index]
+	plugin["cniVersion"], plugin["name"] = "0.3.1", "lan"
+	maps.Copy(plugin, keys)
+	text, err := json.Marshal(plugin)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -158,7 +158,11 @@ func TestPodOfAVirtualFunctionNeedsAWorkingNIC(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			conf := firstPluginOf(t, render(t, test.spec), map[string]any{
+			index := 0
+			if test.plugin == "ifacer" { // It follows the main plugin.
+				index = 1
+			}
+			conf := pluginOf(t, render(t, test.spec), index, map[string]any{
 				"deviceID": virtualFunction, "ipam_unix_socket_path": n.agent.socket,
 				"ipam": map[string]any{"type": "spiderpool", "ipam_unix_socket_path": n.agent.socket},
 			})

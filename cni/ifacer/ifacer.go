@@ -14,7 +14,7 @@
 //
 // With the key "mainPlugin", the plugin also checks the link to which the main plugin attaches the pod. Networks
 // on a bridge need that before the main plugin changes the bridge, and networks without an IPAM have no other
-// check.
+// check. In most of those, the plugin follows the main plugin.
 //
 //	config.go   the network configuration
 //	options.go  the options of a bond, as text and in the kernel
@@ -60,7 +60,7 @@ func Add(args *skel.CmdArgs) error {
 	switch {
 	case !conf.onlyChecksLink():
 		err = withNodeNetns(conf.ensureInterfaces)
-	case conf.podInterface.isOnNodeLink():
+	case conf.podInterface.isOnNodeLink() && conf.PrevResult == nil: // Otherwise the kernel has accepted the interface.
 		err = withNodeNetns(conf.checkMaster)
 	}
 	if err != nil {
