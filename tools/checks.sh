@@ -46,6 +46,22 @@ check_imports() {
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
 }
 
+# The release builds the kubectl plugin for macOS, which takes minutes. This check compiles it for this system, but
+# without those of Holdfast's files that macOS leaves out, and lets the others import nothing that needs Linux.
+check_darwin() {
+  local plugin=(./cmd/kubectl-holdfast ./cmd/kubectl_complete-holdfast) overlay status=0
+  local own="{{if and .Module .Module.Main}}"
+  local linux='golang\.org/x/sys/unix|github\.com/(containernetworking/plugins|google/nftables|mdlayher|vishvananda/netns).*'
+  overlay=$(mktemp)
+  GOOS=darwin go list -deps -f "$own{{range .Imports}}{{\$.ImportPath}} imports {{.}}{{println}}{{end}}{{end}}" "${plugin[@]}" |
+    sed -nE "s# imports ($linux)\$#&, and the kubectl plugin has to compile for macOS#p" || status=1
+  GOOS=darwin go list -deps -f "$own{{range .IgnoredGoFiles}}\"{{\$.Dir}}/{{.}}\": \"\"{{println}}{{end}}{{end}}" "${plugin[@]}" |
+    grep . | paste -sd, | sed 's/.*/{"Replace": {&}}/' >"$overlay"
+  go build -overlay "$overlay" -o /dev/null "${plugin[@]}" || status=1
+  rm -f "$overlay"
+  return $status
+}
+
 # The releases whose Go API every later one keeps.
 RELEASES=internal/compat/releases.txt
 

@@ -1,3 +1,5 @@
+//go:build linux
+
 package ifacer
 
 import (
@@ -11,23 +13,6 @@ import (
 // driversBondName is the name of the bond that the bonding driver creates when it is loaded, unless it has the option
 // max_bonds=0.
 const driversBondName = "bond0"
-
-// bondConfig holds the settings of a network's bond.
-type bondConfig struct {
-	// Name is "sp_bond0" by default.
-	Name string `json:"name"`
-	// Mode is the number of a bonding mode, by default 0 (balance-rr).
-	Mode int `json:"mode"`
-	// Options are options of the bonding driver, see options.go.
-	Options string `json:"options"`
-
-	// desired is the netlink bond that Mode and Options describe.
-	desired *netlink.Bond
-	// optionKeys are the keys in Options, in order.
-	optionKeys []string
-	// primary names the bond's preferred member, as the bonding option "primary" sets it.
-	primary string
-}
 
 // findExisting returns the bond if it exists with exactly these members. It returns nil if the bond has to be
 // created or completed. An interrupted ADD leaves a bond to complete: that bond is down and lacks some

@@ -10,7 +10,6 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -19,8 +18,8 @@ const (
 	// maxVLANID is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is
 	// reserved).
 	maxVLANID = 4094
-	// maxIfNameLen is the maximum length of an interface name in bytes.
-	maxIfNameLen = unix.IFNAMSIZ - 1
+	// maxIfNameLen is the maximum length of an interface name in bytes (IFNAMSIZ - 1).
+	maxIfNameLen = 15
 )
 
 // networkConfig is the network configuration of the plugin.
@@ -40,6 +39,40 @@ type networkConfig struct {
 
 	// podInterface is what MainPlugin creates on its master.
 	podInterface podInterface
+}
+
+// bondConfig holds the settings of a network's bond.
+type bondConfig struct {
+	// Name is "sp_bond0" by default.
+	Name string `json:"name"`
+	// Mode is the number of a bonding mode, by default 0 (balance-rr).
+	Mode int `json:"mode"`
+	// Options are options of the bonding driver, see options.go.
+	Options string `json:"options"`
+
+	// desired is the netlink bond that Mode and Options describe.
+	desired *netlink.Bond
+	// optionKeys are the keys in Options, in order.
+	optionKeys []string
+	// primary names the bond's preferred member, as the bonding option "primary" sets it.
+	primary string
+}
+
+// podInterface holds the keys of a main plugin's configuration that say what it creates on its master.
+type podInterface struct {
+	Type            string `json:"type"`
+	Master          string `json:"master"`
+	MTU             int    `json:"mtu"`
+	VlanID          int    `json:"vlanId"`
+	LinkInContainer bool   `json:"linkInContainer"`
+}
+
+// decodePodInterface returns the zero value if the network has no copy of its main plugin's configuration.
+func decodePodInterface(conf []byte) podInterface {
+	var keys struct{ MainPlugin podInterface }
+	// Other plugins may give these keys other types. The decoder skips such values and continues.
+	_ = json.Unmarshal(conf, &keys)
+	return keys.MainPlugin
 }
 
 // Validate returns an error for a configuration that is invalid on every node.

@@ -1,7 +1,8 @@
+//go:build linux
+
 package ifacer
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,23 +10,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
-
-// podInterface holds the keys of a main plugin's configuration that say what it creates on its master.
-type podInterface struct {
-	Type            string `json:"type"`
-	Master          string `json:"master"`
-	MTU             int    `json:"mtu"`
-	VlanID          int    `json:"vlanId"`
-	LinkInContainer bool   `json:"linkInContainer"`
-}
-
-// decodePodInterface returns the zero value if the network has no copy of its main plugin's configuration.
-func decodePodInterface(conf []byte) podInterface {
-	var keys struct{ MainPlugin podInterface }
-	// Other plugins may give these keys other types. The decoder skips such values and continues.
-	_ = json.Unmarshal(conf, &keys)
-	return keys.MainPlugin
-}
 
 // isOnNodeLink reports whether the pod's interface is a macvlan, ipvlan or VLAN interface on a link of the node.
 func (p podInterface) isOnNodeLink() bool {

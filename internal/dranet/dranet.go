@@ -10,9 +10,7 @@ package dranet
 import (
 	"cmp"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"hash/crc32"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -20,7 +18,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -32,12 +29,6 @@ const (
 	InterfaceNamePrefix = "dra:"
 	// maxInterfaceNameLength is the maximum length of an interface name in an IPBlock.
 	maxInterfaceNameLength = 15
-	// firstRouteTableID is the lowest ID that the routing table of a single NIC can get. It is above the IDs
-	// that administrators, the coordinator plugin and DRANET use.
-	firstRouteTableID = 1 << 30
-	// routingRulePriority puts a NIC's routing rule just before the rule for the main table.
-	routingRulePriority = 32000
-	routeScopeLink      = 253
 )
 
 // ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
@@ -108,14 +99,6 @@ type NIC struct{ Interface, Device, Profile string }
 // IsDRAInterfaceName reports whether a recorded interface name stands for a DRANET NIC.
 func IsDRAInterfaceName(ifname string) bool { return strings.HasPrefix(ifname, InterfaceNamePrefix) }
 
-// RequestedPoolNames returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
-func RequestedPoolNames(q *cni.AddRequest) []string {
-	if profile, ok := strings.CutPrefix(q.Network, Driver+"/"); ok {
-		return PoolNamesInProfile(profile)
-	}
-	return nil
-}
-
 // PoolNamesInProfile splits a DRANET profile, which is a comma-separated list of pool names.
 func PoolNamesInProfile(profile string) []string {
 	return strings.Fields(strings.ReplaceAll(profile, ",", " "))
@@ -175,32 +158,6 @@ func MayBelongToResourceClaim(ifname, resourceClaim string) bool {
 	return strings.HasPrefix(start, prefix) || matchesShortened
 }
 
-// ToCNIAdd converts DRANET's GetProfileConfig request into a CNI ADD. If the user has configured addresses for the
-// NIC, the ADD asks for exactly these.
-func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
-	pods := r.Claim.Status.ReservedFor
-	nic, allocated := r.findAllocatedNIC()
-	switch {
-	case r.Claim.Metadata.UID == "":
-		return nil, errors.New("the request has no claim: use DRANET 1.5 or later")
-	case len(pods) != 1 || pods[0].Resource != "pods" || pods[0].UID == "":
-		return nil, errors.New("the claim is not reserved for exactly one pod")
-	case len(PoolNamesInProfile(r.Config.Profile)) == 0:
-		return nil, errors.New("the request has no profile: name a SpiderIPPool")
-	case !allocated:
-		return nil, fmt.Errorf("the device with link %q and PCI address %q is not allocated to the claim under any of the names %q: "+
-			"use a version of DRANET that names its devices as 1.5 does", r.Device.LinkName, r.Device.PCIAddress, r.Device.possibleDeviceNames())
-	}
-	q := &cni.AddRequest{Network: Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
-		ContainerID: string(r.Claim.Metadata.UID) + "/" + nic.Device, Interface: nic.Interface,
-		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID},
-	}}
-	for _, p := range r.Config.Interface.Addresses {
-		q.Chosen = append(q.Chosen, p.Addr())
-	}
-	return q, nil
-}
-
 // ReleasesJournalEntry reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e.
 // sandbox is one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the
 // device name. The request does not identify a virtual link that is destroyed or has not yet returned to the
@@ -215,35 +172,4 @@ func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bo
 	}
 	isEntryAddress := func(p netip.Prefix) bool { return p.Addr() == e.Addr }
 	return slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
-}
-
-// NICConfigFromResult converts the result of a CNI ADD into the NIC settings for DRANET. The settings make
-// the NIC answer ARP only for its own address. They also route packets from that address through this NIC,
-// unless the user has configured routing rules or a VRF.
-func (r *ProfileRequest) NICConfigFromResult(ifname string, result *cni.AddResult) (c NICConfig) {
-	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
-	for _, to := range result.Routes {
-		converted := route{Destination: to.Destination.String(), Gateway: to.Gateway}
-		if !to.Gateway.IsValid() {
-			converted.Scope = routeScopeLink // DRANET refuses any other scope for an on-link route.
-		}
-		c.Routes = append(c.Routes, converted)
-	}
-	for _, a := range result.Addresses {
-		c.Interface.Addresses = append(c.Interface.Addresses, a.Prefix)
-	}
-	if r.Config.Interface.VRF != nil || len(r.Config.Rules) > 0 {
-		return c
-	}
-	table := firstRouteTableID + int(crc32.ChecksumIEEE([]byte(ifname))%firstRouteTableID)
-	for _, to := range slices.Clone(c.Routes) {
-		to.Table = table
-		c.Routes = append(c.Routes, to)
-	}
-	for _, a := range result.Addresses {
-		addr := a.Prefix.Addr()
-		c.Routes = append(c.Routes, route{Destination: a.Prefix.Masked().String(), Scope: routeScopeLink, Table: table})
-		c.Rules = append(c.Rules, routingRule{Priority: routingRulePriority, Source: netip.PrefixFrom(addr, addr.BitLen()).String(), Table: table})
-	}
-	return c
 }
