@@ -21,6 +21,7 @@ func spiderpoolTakeoverCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "change nothing"},
 			&cli.BoolFlag{Name: "back", Usage: "prepare the cluster for Spiderpool in place of Holdfast"},
+			&cli.BoolFlag{Name: "drop-unknown-fields", Usage: "replace the CRDs although that loses the fields which --dry-run names"},
 			&cli.StringFlag{Name: "values", Usage: "`path` of a values file of Spiderpool's chart, to be judged for Holdfast's"},
 			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},
 			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
@@ -35,7 +36,7 @@ func runSpiderpoolTakeover(c *cli.Context) error {
 	if format != "table" && format != "json" {
 		return fmt.Errorf("--output is %q: want table or json", format)
 	}
-	o := takeover.Options{Back: c.Bool("back"), DryRun: c.Bool("dry-run"), JSON: format == "json"}
+	o := takeover.Options{Back: c.Bool("back"), DryRun: c.Bool("dry-run"), DropUnknownFields: c.Bool("drop-unknown-fields"), JSON: format == "json"}
 	code := takeover.ExitReviewIncomplete
 	err := func() (err error) {
 		if path := c.String("values"); path != "" {

@@ -28,6 +28,9 @@ const (
 	defaultCNIVersion      = "0.3.1"
 )
 
+// CNITypeOfClouds is Spiderpool's type of networks whose interfaces a cloud provider creates. [Render] refuses it.
+const CNITypeOfClouds = "eni-vlan"
+
 // RenderedNetworkAttachment holds the fields of a NetworkAttachmentDefinition that follow from a
 // SpiderMultusConfig.
 type RenderedNetworkAttachment struct {
@@ -247,6 +250,8 @@ func pluginsForCNIType(spec *v2beta1.MultusConfigSpec) (plugins []any, resource 
 			resource = "ovs-cni.network.kubevirt.io/" + spec.OVS.Bridge
 		}
 		plugins, err = []any{buildOVSPlugin(spec)}, checkOVS(spec.OVS)
+	case CNITypeOfClouds:
+		err = fmt.Errorf("spec.cniType %s needs a cloud provider, and Holdfast works with none: use another type", spec.CNIType)
 	default:
 		err = fmt.Errorf("spec.cniType %q is not known: use macvlan, ipvlan, vlan, sriov, ib-sriov, ipoib, ovs, bridge or custom", spec.CNIType)
 	}

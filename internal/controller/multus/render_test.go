@@ -53,6 +53,7 @@ func TestWrongNetworkIsRefusedWithTheFieldAndAdvice(t *testing.T) {
 		{`{cniType: macvlan, macvlan: {master: [a]}, customCNI: '{"type":"x"}'}`, "spec.customCNI does not belong", "remove it"},
 		{`{cniType: custom, ovs: {bridge: a}}`, "spec.ovs does not belong to a network of type custom", "remove it"},
 		{`{ipoib: {master: a}}`, "spec.ipoib does not belong to a network of type custom", "change spec.cniType"},
+		{`{cniType: eni-vlan}`, "spec.cniType eni-vlan needs a cloud provider", "use another type"},
 		{`{cniType: ptp}`, `spec.cniType "ptp" is not known`, "use macvlan, ipvlan"},
 
 		{`{cniType: macvlan, macvlan: {master: []}}`, "spec.macvlan.master names no interface", "like ens192"},

@@ -36,7 +36,7 @@ func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
 	for _, r := range c.Spiderpool {
 		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
+	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewFieldsOfHoldfast(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
 		planSubnetHandover(c).findings(), reviewSubnetsForSpiderpool(c), reviewHoldfastLeftovers(c))
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // reviewSubnetsForSpiderpool reports what Spiderpool cannot do with the subnets, their pools and their applications.
@@ -105,4 +106,34 @@ const adviceForRouteWithoutGateway = "Spiderpool needs a gw in each route: add i
 
 func hasRouteWithoutGateway(routes []v2beta1.Route) bool {
 	return slices.ContainsFunc(routes, func(r v2beta1.Route) bool { return r.Gw == "" })
+}
+
+// reviewFieldsOfHoldfast reports the fields of pools, networks and SpiderEndpoints that Spiderpool's CRDs would prune.
+func reviewFieldsOfHoldfast(c *ClusterSnapshot) []Finding {
+	var found []Finding
+	add := func(isSet bool, result FindingCategory, object, path, message string) {
+		if isSet {
+			found = append(found, Finding{result, object, path, message})
+		}
+	}
+	for i := range c.Pools {
+		p := &c.Pools[i]
+		add(p.Spec.PerNode != nil, FindingUnsupported, describeObject("SpiderIPPool", p), "spec.perNode", "Spiderpool drops it, which leaves the pool without addresses: create a pool for each node, with spec.nodeName")
+	}
+	for i := range c.Networks {
+		spec, object := &c.Networks[i].Spec, describeObject("SpiderMultusConfig", &c.Networks[i])
+		const writeCustom = ": write the network's configuration into spec.customCNI"
+		add(spec.Bridge != nil, FindingUnsupported, object, "spec.bridge", "Spiderpool has no networks of this type"+writeCustom)
+		add(spec.SinglePlugin, FindingUnsupported, object, "spec.singlePlugin", "Spiderpool drops it, and renders a list of plugins"+writeCustom)
+		add(spec.AllowPersistentIPs, FindingWorksDifferently, object, "spec.allowPersistentIPs", "Spiderpool drops it: virtual machines get no IPAMClaims")
+		add(spec.OVS != nil && spec.OVS.Local, FindingWorksDifferently, object, "spec.ovs.local", "Spiderpool drops it, and checks no bridge")
+		overridesDisableIPAM := spec.IPAM != nil && spec.IPAM.Enabled != nil && *spec.IPAM.Enabled == spec.DisableIPAM
+		add(overridesDisableIPAM, FindingWorksDifferently, object, "spec.ipam.enabled", fmt.Sprintf("a Spiderpool without this field follows spec.disableIPAM, which says the opposite: set that to %t", !spec.DisableIPAM))
+	}
+	for i := range c.Endpoints {
+		e := &c.Endpoints[i]
+		decoded, err := cluster.FromSpiderEndpoint(e)
+		add(err == nil && cluster.AwaitsFirstPod(&decoded), FindingWorksDifferently, describeObject("SpiderEndpoint", e), "spec", "Spiderpool drops it, so the pod does not get its exported or restored addresses: start the pod first")
+	}
+	return found
 }

@@ -17,10 +17,11 @@ import (
 
 // PrepareSwitchToHoldfast makes the changes that Holdfast needs before it is installed: it removes the owner
 // references from pools to SpiderSubnets and Spiderpool's finalizer from these, and replaces Spiderpool's
-// CustomResourceDefinitions with Holdfast's. It deletes nothing, and is idempotent. It does nothing while
-// Spiderpool is installed, because Spiderpool's webhook would undo the changes.
+// CustomResourceDefinitions with Holdfast's. It deletes no object, and is idempotent. It does nothing while
+// Spiderpool is installed, because Spiderpool's webhook would undo the changes, or while the stored objects
+// have something that would be lost.
 func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *ClusterSnapshot) error {
-	if len(c.Spiderpool) > 0 {
+	if len(c.Spiderpool) > 0 || c.wouldLoseSomething() {
 		return nil
 	}
 	client, err := dynamic.NewForConfig(config)

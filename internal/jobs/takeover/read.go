@@ -33,13 +33,14 @@ import (
 // ClusterSnapshot holds the API objects that matter for a switch between Spiderpool and Holdfast.
 type ClusterSnapshot struct {
 	// Version is the version of the API server, such as v1.37.2.
-	Version   string
-	Pools     []v2beta1.SpiderIPPool
-	Networks  []v2beta1.SpiderMultusConfig
-	Endpoints []v2beta1.SpiderEndpoint
-	Pods      []corev1.Pod
-	Subnets   []v2beta1.SpiderSubnet
-	Reserved  []*v2beta1.SpiderReservedIP
+	Version      string
+	Pools        []v2beta1.SpiderIPPool
+	Networks     []v2beta1.SpiderMultusConfig
+	Coordinators []v2beta1.SpiderCoordinator
+	Endpoints    []v2beta1.SpiderEndpoint
+	Pods         []corev1.Pod
+	Subnets      []v2beta1.SpiderSubnet
+	Reserved     []*v2beta1.SpiderReservedIP
 	// Workloads are the objects that name a subnet for their pods, or have an automatic pool.
 	Workloads []*unstructured.Unstructured
 	// OperatorKinds are the kinds that have automatic pools and are not built in. The path of their pods'
@@ -47,6 +48,8 @@ type ClusterSnapshot struct {
 	OperatorKinds []application.Kind
 	// Settings are those with which Holdfast will run. [ReadCluster] sets the chart's defaults.
 	Settings SubnetSettings
+	// DropsUnknownFields allows [PrepareSwitchToHoldfast] to lose the fields that Holdfast's CRDs lack.
+	DropsUnknownFields bool
 	// ReadAt is when the cluster was read.
 	ReadAt time.Time
 	// Blocks is the number of IPBlocks.
@@ -63,6 +66,15 @@ type ClusterSnapshot struct {
 	Definitions map[string]map[string]any
 	// Unread describes the API reads that failed.
 	Unread []string
+
+	// shipped has Holdfast's CRDs by name.
+	shipped map[string]shippedCRD
+	// mismatches are the parts of the stored objects that Holdfast's schemas do not know.
+	mismatches []storedMismatch
+	// ofUnknownKinds names the objects of Spiderpool's kinds that Holdfast does not have.
+	ofUnknownKinds []string
+	// otherVersions has a finding for each CRD whose objects are stored in an API version that Holdfast lacks.
+	otherVersions []Finding
 }
 
 // ObjectAnnotations holds annotations that apply to pods.
@@ -110,6 +122,8 @@ type clusterReader struct {
 	cluster *ClusterSnapshot
 	// resourceOfKind has the resource name of each kind that a CRD defines.
 	resourceOfKind map[schema.GroupKind]string
+	// installedSchemas has the installed schemas of the kinds that Holdfast has, by the name of their CRD.
+	installedSchemas map[string]fieldSchema
 }
 
 // ReadCluster reads the cluster that config connects to. It returns an error only if the API server does not
@@ -135,9 +149,13 @@ func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, er
 	if err != nil {
 		return nil, err
 	}
+	shipped, err := shippedCRDs()
+	if err != nil {
+		return nil, err
+	}
 	r := clusterReader{
-		client: client, resourceOfKind: map[schema.GroupKind]string{},
-		cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}, Settings: settings, ReadAt: time.Now()},
+		client: client, resourceOfKind: map[schema.GroupKind]string{}, installedSchemas: map[string]fieldSchema{},
+		cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}, Settings: settings, ReadAt: time.Now(), shipped: shipped},
 	}
 	r.readCustomResources(ctx)
 	r.readWorkloads(ctx)
@@ -152,6 +170,7 @@ func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, er
 // not serve counts as empty.
 func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema.GroupVersionResource, f func(*T)) {
 	err := kube.ForEachListed(ctx, r.client.Resource(resource).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
+		r.compareWithSchema(resource, item)
 		into := new(T)
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, into); err != nil {
 			r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("decode %s %s/%s: %v", item.GetKind(), item.GetNamespace(), item.GetName(), err))
@@ -167,6 +186,17 @@ func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema
 // readCustomResources reads the custom resources of Spiderpool and Holdfast, and their CRDs.
 func (r *clusterReader) readCustomResources(ctx context.Context) {
 	c := r.cluster
+	// The CRDs come first, because each object is compared with its schemas.
+	forEachObject(ctx, r, crdResource(), func(d *crd) {
+		r.recordResource(d)
+		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
+			c.Definitions[d.Name] = d.Spec
+			r.readDefinition(ctx, d)
+		}
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidercoordinators"), func(s *v2beta1.SpiderCoordinator) {
+		c.Coordinators = append(c.Coordinators, *s)
+	})
 	forEachObject(ctx, r, spiderpoolResource("spiderippools"), func(p *v2beta1.SpiderIPPool) {
 		c.Pools = append(c.Pools, *p)
 	})
@@ -185,18 +215,15 @@ func (r *clusterReader) readCustomResources(ctx context.Context) {
 	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) {
 		c.Blocks++
 	})
-	forEachObject(ctx, r, crdResource(), func(d *crd) {
-		r.recordResource(d)
-		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
-			c.Definitions[d.Name] = d.Spec
-		}
-	})
 }
 
-// crd holds the metadata and the untyped spec of a CustomResourceDefinition.
+// crd holds the metadata, the untyped spec and the stored versions of a CustomResourceDefinition.
 type crd struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              map[string]any `json:"spec"`
+	Status            struct {
+		StoredVersions []string `json:"storedVersions"`
+	} `json:"status"`
 }
 
 // readWorkloads reads pods, namespaces and the workloads that create pods.

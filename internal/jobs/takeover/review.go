@@ -2,17 +2,12 @@ package takeover
 
 import (
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/api/meta"
-	// This package decodes numbers into the same Go types as the dynamic client does.
-	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/version"
-	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
@@ -24,7 +19,7 @@ const minKubernetesVersion = "1.31.0"
 
 // ReviewSwitchToHoldfast returns the consequences of replacing Spiderpool by Holdfast.
 func ReviewSwitchToHoldfast(c *ClusterSnapshot) []Finding {
-	return slices.Concat(reviewKubernetesAndHelmReleases(c), reviewCRDs(c), reviewPools(c), reviewSubnets(c), reviewAutomaticPools(c),
+	return slices.Concat(reviewKubernetesAndHelmReleases(c), reviewCRDs(c), reviewLosses(c), reviewPools(c), reviewSubnets(c), reviewAutomaticPools(c),
 		reviewNetworks(c), reviewWorkloadAnnotations(c), reviewEndpoints(c))
 }
 
@@ -70,38 +65,23 @@ func reviewKubernetesAndHelmReleases(c *ClusterSnapshot) []Finding {
 // CRD that Holdfast ships.
 func reviewCRDs(c *ClusterSnapshot) []Finding {
 	var found []Finding
-	for name := range outdatedCRDs(c) {
+	for _, name := range slices.Sorted(maps.Keys(outdatedCRDs(c))) {
 		found = append(found, Finding{FindingNeedsAction, "CustomResourceDefinition " + name, "spec", "it is not Holdfast's, and Helm does not replace it. Without Holdfast's, pools show no conditions, and nodes do not give up held addresses for each other. holdfast takeover replaces it"})
 	}
 	return found
 }
 
 // outdatedCRDs returns, by name, the YAML of Holdfast's CustomResourceDefinitions whose installed version
-// differs. It ignores CRDs that are not installed, because Helm installs them.
+// lacks something, or has further fields in use. It ignores CRDs that are not installed, because Helm installs them.
 func outdatedCRDs(c *ClusterSnapshot) map[string][]byte {
 	old := map[string][]byte{}
-	// The files are embedded in the program, so the walk cannot fail.
-	_ = fs.WalkDir(crds.YAML(), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
+	for name, shipped := range c.shipped {
+		hasFurtherFields := slices.ContainsFunc(c.mismatches, func(m storedMismatch) bool { return m.definition == name && m.isLoss() })
+		installed, ok := c.Definitions[name]
+		if differs := hasFurtherFields || !containsJSON(installed, shipped.Spec); ok && differs {
+			old[name] = shipped.text
 		}
-		text, err := fs.ReadFile(crds.YAML(), path)
-		if err != nil {
-			return err
-		}
-		var d crd
-		plain, err := yaml.YAMLToJSON(text)
-		if err == nil {
-			err = json.Unmarshal(plain, &d)
-		}
-		if err != nil {
-			return err
-		}
-		if installed, ok := c.Definitions[d.Name]; ok && !containsJSON(installed, d.Spec) {
-			old[d.Name] = text
-		}
-		return nil
-	})
+	}
 	return old
 }
 
@@ -140,7 +120,7 @@ func reviewPools(c *ClusterSnapshot) []Finding {
 		}
 	}
 	if len(c.Pools) > 0 {
-		found = append(found, Finding{FindingWorksAsBefore, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
+		found = append(found, Finding{FindingWorksAsBefore, "SpiderIPPools", "", describeIntact(c, "SpiderIPPool", len(c.Pools), found) + ", with their addresses in use"})
 	}
 	return found
 }
@@ -151,7 +131,7 @@ func reviewNetworks(c *ClusterSnapshot) []Finding {
 	for i := range c.Networks {
 		n := &c.Networks[i]
 		object := "SpiderMultusConfig " + n.Namespace + "/" + n.Name
-		if _, err := multus.Render(n); err != nil {
+		if _, err := multus.Render(n); err != nil && n.Spec.CNIType != multus.CNITypeOfClouds { // reviewCloudProviders reports that type.
 			found = append(found, Finding{FindingUnsupported, object, "spec", err.Error()})
 		}
 		if n.Spec.Vlan != nil && n.Spec.Vlan.VlanMode == "auto" {
@@ -160,7 +140,7 @@ func reviewNetworks(c *ClusterSnapshot) []Finding {
 		found = append(found, reviewAnnotations(object, n.Annotations)...)
 	}
 	if len(c.Networks) > 0 {
-		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", fmt.Sprintf("all %d, with their NetworkAttachmentDefinitions", len(c.Networks))})
+		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", describeIntact(c, "SpiderMultusConfig", len(c.Networks), found) + ", with their NetworkAttachmentDefinitions"})
 	}
 	return found
 }

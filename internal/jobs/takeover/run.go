@@ -2,6 +2,7 @@ package takeover
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 
@@ -18,6 +19,8 @@ type Options struct {
 	Back bool
 	// DryRun makes Run only report, without changing the cluster.
 	DryRun bool
+	// DropUnknownFields lets Run replace the CRDs although stored objects have fields that Holdfast's lack.
+	DropUnknownFields bool
 	// Values is the content of a values file for Spiderpool's chart, which Run reviews. It may be nil.
 	Values []byte
 	// JSON writes the report as JSON and not as a table.
@@ -29,6 +32,9 @@ type Options struct {
 // and returns the exit code of `holdfast takeover`.
 func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error) {
 	review, change := ReviewSwitchToHoldfast, PrepareSwitchToHoldfast
+	if o.Back && o.DropUnknownFields {
+		return ExitReviewIncomplete, errors.New("--drop-unknown-fields is for the switch to Holdfast, and --back replaces no CRD: leave one of them out")
+	}
 	if o.Back {
 		review, change = ReviewReturnToSpiderpool, PrepareReturnToSpiderpool
 	}
@@ -42,8 +48,8 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 	if err != nil {
 		return ExitReviewIncomplete, err
 	}
-	found.Settings = settings
-	before := review(found)
+	found.Settings, found.DropsUnknownFields = settings, o.DropUnknownFields
+	before, defaults := review(found), reviewPrunedDefaults(found)
 	if !o.DryRun && len(found.Unread) == 0 {
 		if err := change(ctx, api, found); err != nil {
 			return ExitReviewIncomplete, err
@@ -54,7 +60,9 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 		found.Settings = settings
 	}
 	after := review(found)
-	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), after), Unread: found.Unread}
+	// The second review no longer sees the defaults that the new CRDs have pruned.
+	defaults = slices.DeleteFunc(defaults, func(f Finding) bool { return o.Back || slices.Contains(after, f) })
+	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), defaults, after), Unread: found.Unread}
 	if o.Values != nil {
 		values, err := ReviewHelmValues(o.Values)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"unicode"
 )
 
 // FindingCategory classifies a finding by what it means for the change of IPAM.
@@ -138,8 +139,7 @@ func wrapMessage(message string) iter.Seq[string] {
 // they could break the table or send commands to the terminal.
 func replaceControlCharacters(text string) string {
 	return strings.Map(func(r rune) rune {
-		isHighControl := r >= 0x7f && r < 0xa0
-		if r < ' ' || isHighControl {
+		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
 			return ' '
 		}
 		return r

@@ -1,0 +1,218 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+)
+
+// This file finds what the stored objects have and Holdfast has not. It knows no version of Spiderpool, apart from the
+// marks of its cloud providers.
+
+// changesNothing ends the message of each finding that stops [PrepareSwitchToHoldfast] for good.
+const changesNothing = ". Until then, holdfast takeover changes nothing"
+
+// cloudProviderKey is an annotation and a label of pools whose addresses a cloud provider supplies.
+const cloudProviderKey = "ipam.spidernet.io/iaas-provider"
+
+// storedMismatch is a part of a stored object that Holdfast's schema does not know.
+type storedMismatch struct {
+	mismatch
+	// definition is the name of the object's CRD, and object its name in a [Finding].
+	definition, kind, object string
+}
+
+// isLoss reports whether Holdfast's CRD would prune a value that somebody has chosen.
+func (m storedMismatch) isLoss() bool { return m.allowed == nil && !m.isDefault }
+
+func describeObject(kind string, o metav1.Object) string {
+	return kind + " " + strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")
+}
+
+// readDefinition notes how an installed CRD of Spiderpool's or Holdfast's group relates to those that Holdfast ships.
+func (r *clusterReader) readDefinition(ctx context.Context, d *crd) {
+	c, object := r.cluster, "CustomResourceDefinition "+d.Name
+	installed, err := convert[definitionSpec](d.Spec)
+	if err != nil {
+		c.Unread = append(c.Unread, fmt.Sprintf("decode %s: %v", object, err))
+		return
+	}
+	shipped, ok := c.shipped[d.Name]
+	if !ok {
+		r.readUnknownKind(ctx, &installed)
+		return
+	}
+	name := shipped.version.Name
+	version := installed.servedVersion(name)
+	if version != nil {
+		r.installedSchemas[d.Name] = version.Schema.Root
+	}
+	others := slices.DeleteFunc(slices.Clone(d.Status.StoredVersions), func(stored string) bool { return stored == name })
+	switch {
+	case version == nil:
+		c.otherVersions = append(c.otherVersions, Finding{FindingUnsupported, object, "spec.versions", fmt.Sprintf(
+			"it does not serve %s, the only version that Holdfast reads: install a Spiderpool that stores its objects in that version%s", name, changesNothing)})
+	case len(others) > 0:
+		c.otherVersions = append(c.otherVersions, Finding{FindingUnsupported, object, "status.storedVersions", fmt.Sprintf(
+			"objects may be stored as %s, and Holdfast reads only %s: migrate them to that storage version, and remove the others from this list%s",
+			strings.Join(others, " and "), name, changesNothing)})
+	}
+}
+
+// readUnknownKind notes the objects of a kind that Holdfast does not have.
+func (r *clusterReader) readUnknownKind(ctx context.Context, d *definitionSpec) {
+	i := slices.IndexFunc(d.Versions, func(v definitionVersion) bool { return v.Served })
+	if i < 0 {
+		return
+	}
+	forEachObject(ctx, r, newGVR(d.Group, d.Versions[i].Name, d.Names.Plural), func(o *metav1.PartialObjectMetadata) {
+		r.cluster.ofUnknownKinds = append(r.cluster.ofUnknownKinds, describeObject(d.Names.Kind, o))
+	})
+}
+
+// compareWithSchema notes the parts of an object that Holdfast's schema does not know. It ignores other projects' kinds.
+func (r *clusterReader) compareWithSchema(resource schema.GroupVersionResource, o *unstructured.Unstructured) {
+	name := resource.GroupResource().String()
+	shipped, ok := r.cluster.shipped[name]
+	if !ok {
+		return
+	}
+	installed, next := r.installedSchemas[name], shipped.version.Schema.Root
+	for _, m := range findMismatches(o.Object, installed, next) {
+		// For a moment after a CRD is replaced, the API server still answers by the earlier schema.
+		if isPrunedAlready := m.allowed == nil && reflect.DeepEqual(installed, next); !isPrunedAlready {
+			r.cluster.mismatches = append(r.cluster.mismatches, storedMismatch{m, name, o.GetKind(), describeObject(o.GetKind(), o)})
+		}
+	}
+}
+
+// reviewLosses returns the findings about all that is stored and that Holdfast lacks.
+func reviewLosses(c *ClusterSnapshot) []Finding {
+	found := slices.Concat(c.otherVersions, reviewCloudProviders(c))
+	for _, m := range c.mismatches {
+		switch {
+		case m.isLoss():
+			found = append(found, Finding{FindingNeedsAction, m.object, m.path, fmt.Sprintf(
+				"Holdfast has no such field, so its value %s would be lost: remove it, or run holdfast takeover --drop-unknown-fields%s", describeValue(m.value), changesNothing)})
+		case m.allowed != nil && m.path != "spec.cniType": // reviewNetworks reports an unknown type.
+			found = append(found, Finding{FindingUnsupported, m.object, m.path, fmt.Sprintf("Holdfast does not know the value %s: use one of %s", describeValue(m.value), describeValue(m.allowed))})
+		}
+	}
+	for _, object := range c.ofUnknownKinds {
+		found = append(found, Finding{FindingUnsupported, object, "", "Holdfast has no such kind: the object stays, and has no effect. Delete it if no pod depends on it"})
+	}
+	return slices.Concat(found, reviewPrunedDefaults(c), reviewLogOptions(c))
+}
+
+// reviewPrunedDefaults returns one finding for each unknown field of a kind that only has its default. Such a field
+// cannot be removed, and returns with Spiderpool's CRD.
+func reviewPrunedDefaults(c *ClusterSnapshot) []Finding {
+	index := regexp.MustCompile(`\[\d+\]`)
+	var found []Finding
+	for _, m := range c.mismatches {
+		if !m.isDefault {
+			continue
+		}
+		f := Finding{FindingWorksDifferently, m.kind + "s", index.ReplaceAllString(m.path, "[*]"), fmt.Sprintf(
+			"Holdfast has no such field, and drops it where it has Spiderpool's default, %s", describeValue(m.value))}
+		if !slices.Contains(found, f) {
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
+// describeValue returns a value as JSON, without its end if it is long.
+func describeValue(value any) string {
+	const longest = 120
+	text, _ := json.Marshal(value) // The value was decoded from JSON.
+	if letters := []rune(string(text)); len(letters) > longest {
+		return string(letters[:longest]) + "..."
+	}
+	return string(text)
+}
+
+// reviewCloudProviders returns a finding for each pool and network whose interfaces a cloud provider creates. Holdfast
+// would assign addresses that the cloud does not route.
+func reviewCloudProviders(c *ClusterSnapshot) []Finding {
+	var found []Finding
+	for i := range c.Pools {
+		p := &c.Pools[i]
+		marks := map[string]map[string]string{"annotations": p.Annotations, "labels": p.Labels}
+		for _, where := range slices.Sorted(maps.Keys(marks)) {
+			if provider, ok := marks[where][cloudProviderKey]; ok {
+				found = append(found, Finding{FindingUnsupported, describeObject("SpiderIPPool", p), "metadata." + where + "[" + cloudProviderKey + "]", fmt.Sprintf(
+					"the cloud provider %s supplies its addresses, and Holdfast works with no cloud provider: move its pods to another pool, and delete it%s", cmp.Or(provider, `""`), changesNothing)})
+				break
+			}
+		}
+	}
+	for i := range c.Networks {
+		if n := &c.Networks[i]; n.Spec.CNIType == multus.CNITypeOfClouds {
+			found = append(found, Finding{FindingUnsupported, describeObject("SpiderMultusConfig", n), "spec.cniType",
+				n.Spec.CNIType + " needs a cloud provider, and Holdfast works with none: move its pods to another network, and delete it" + changesNothing})
+		}
+	}
+	return found
+}
+
+// reviewLogOptions returns a finding for each logOptions, which Holdfast stores and ignores.
+func reviewLogOptions(c *ClusterSnapshot) []Finding {
+	var found []Finding
+	add := func(object, path string, options *v2beta1.LogOptions) {
+		if options != nil {
+			found = append(found, Finding{FindingWorksDifferently, object, path, "it stays, and has no effect: Holdfast's plugins write no log files, and their errors are in the pod's events"})
+		}
+	}
+	for i := range c.Coordinators {
+		add("SpiderCoordinator "+c.Coordinators[i].Name, "spec.logOptions", c.Coordinators[i].Spec.LogOptions)
+	}
+	for i := range c.Networks {
+		n := &c.Networks[i]
+		if n.Spec.IPAM != nil {
+			add(describeObject("SpiderMultusConfig", n), "spec.ipam.logOptions", n.Spec.IPAM.LogOptions)
+		}
+		if n.Spec.Coordinator != nil {
+			add(describeObject("SpiderMultusConfig", n), "spec.coordinator.logOptions", n.Spec.Coordinator.LogOptions)
+		}
+	}
+	return found
+}
+
+// wouldLoseSomething reports whether Holdfast's CRDs must not replace the installed ones yet.
+func (c *ClusterSnapshot) wouldLoseSomething() bool {
+	losesFields := !c.DropsUnknownFields && slices.ContainsFunc(c.mismatches, storedMismatch.isLoss)
+	return losesFields || len(c.otherVersions) > 0 || len(reviewCloudProviders(c)) > 0
+}
+
+// describeIntact says how many objects of a kind neither lose a field nor are unsupported, as "all 4" or "3 of 4".
+func describeIntact(c *ClusterSnapshot, kind string, total int, found []Finding) string {
+	harmed := map[string]bool{}
+	for _, m := range c.mismatches {
+		if m.kind == kind && !m.isDefault {
+			harmed[m.object] = true
+		}
+	}
+	for _, f := range slices.Concat(found, reviewCloudProviders(c)) {
+		if f.Result == FindingUnsupported && strings.HasPrefix(f.Object, kind+" ") {
+			harmed[f.Object] = true
+		}
+	}
+	if len(harmed) == 0 {
+		return fmt.Sprintf("all %d", total)
+	}
+	return fmt.Sprintf("%d of %d", total-len(harmed), total)
+}
