@@ -79,6 +79,7 @@ func allConsistencyRules() []consistencyRule {
 		{"an application has its addresses", false, checkApplicationsHaveAddresses, KindSubnets | KindPools | KindBlocks, "do as the finding says: kubectl holdfast show subnet/NAME shows what is left"},
 		{"an automatic pool has an application", false, checkAutomaticPoolsAreServed, KindSubnets, deletePool},
 		{"a network's pools exist", false, checkPoolsOfNetworksExist, KindPools, "name another pool in the network, or create the pool: new pods that rely on it get no address"},
+		{"a pod survives a restart of CRI-O", false, checkPodsSurviveRestartOfCRIO, KindNodes | KindPods, "delete the pod, or drain and reboot its node, before CRI-O restarts"},
 		{"a pool's status tells its use", false, checkPoolStatusMatchesEndpoints, KindEndpoints | KindBlocks, checkControllerLog},
 	}
 }

@@ -204,6 +204,10 @@ func breaches() []breach {
 		{"a forgotten namespace with the address of a pod", "one address, one pod", func(s *Snapshot) {
 			s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, NetworkNamespace{Path: "/var/run/netns/old", Addresses: s.Nodes[0].Namespaces[0].Addresses})
 		}},
+		{"a pod from before Multus on a node with CRI-O", "a pod survives a restart of CRI-O", func(s *Snapshot) {
+			s.Nodes[0].Object = &corev1.Node{Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{ContainerRuntimeVersion: "cri-o://1.34.1"}}}
+			s.Pods = append(s.Pods, Pod{Name: "multus", Node: "a", Running: true, HostNetwork: true, InstallsMultus: true})
+		}},
 		{"an address leased twice", "one address, one lessee", func(s *Snapshot) {
 			s.Blocks[0].Leases[0].Addrs = addrs("10.6.0.1", "10.6.0.4")
 		}},

@@ -32,6 +32,9 @@ func ConvertPod(from *corev1.Pod) (Pod, error) {
 		HostNetwork: from.Spec.HostNetwork,
 		Running:     from.Status.Phase == corev1.PodRunning && from.DeletionTimestamp == nil,
 		OptedOut:    from.Annotations[identity.KeepAnnotation] == "false",
+
+		StartedByMultus: from.Annotations[networkStatusAnnotation] != "",
+		InstallsMultus:  installsMultus(from),
 	}
 	if owner := metav1.GetControllerOf(from); owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == "apps/v1" {
 		pod.StatefulSet = owner.Name

@@ -114,6 +114,8 @@ type Pod struct {
 	StatefulSet string
 	// OptedOut is set if the pod asks to keep no addresses.
 	OptedOut bool
+	// StartedByMultus is set if Multus has set the pod's network up, and InstallsMultus if the pod puts Multus on its node.
+	StartedByMultus, InstallsMultus bool
 	// Machine is the name of the virtual machine that the pod runs, if any. The machine owns the pod's
 	// addresses.
 	Machine string

@@ -24,6 +24,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
 			"For subnets, check that pools lie in them, and that applications and automatic pools have each other.\n" +
 			"For networks, check that the pools which they name exist.\n" +
+			"On nodes with CRI-O, name the pods from before Multus, which a restart of CRI-O would cut off.\n" +
 			"It changes nothing and may run under load: records that follow others disagree for a moment, so a finding\n" +
 			"counts only if it lasts.\n\n" +
 			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read.",
