@@ -60,7 +60,7 @@ type Inputs struct {
 	Networks map[string]Network
 	// Endpoint is the SpiderEndpoint of the pod's name or virtual machine, or nil.
 	Endpoint *v2beta1.SpiderEndpoint
-	// IPAMClaims holds the IPAMClaims that the pod refers to, by name.
+	// IPAMClaims holds the IPAMClaims that the pod refers to, and those that are generated for its machine, by name.
 	IPAMClaims map[string]*ipamclaim.IPAMClaim
 	// Nodes holds the nodes that [Inputs.NodeNames] lists, as far as they exist.
 	Nodes map[string]*corev1.Node
@@ -174,13 +174,27 @@ func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface 
 	}
 	i.network.ApplyTo(&i.input)
 	i.input.SwitchesPools = s.PoolChange == "switch"
-	if c := in.IPAMClaims[pod.IPAMClaims[ifname]]; c != nil && !selection.KnownAndDifferent(c.Spec.Network, i.network.Config.Name) {
+	if c := in.ipamClaimOf(pod, ifname, &i.network); c != nil && !selection.KnownAndDifferent(c.Spec.Network, i.network.Config.Name) {
 		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
 	}
 	if !i.hasExpired() && i.input.CheckNetwork(s.SharedNamespaces) == nil {
 		i.selected, _ = selection.Select(i.input) // The agent reports the error in an event on the pod.
 	}
 	return i
+}
+
+// ipamClaimOf returns the IPAMClaim of an interface, or nil. KubeVirt's ipam-extensions add their reference only after
+// Holdfast's webhook has seen the pod, so a machine's IPAMClaim is also found by its name.
+func (in *Inputs) ipamClaimOf(pod *selection.Pod, ifname string, network *Network) *ipamclaim.IPAMClaim {
+	if name := pod.IPAMClaims[ifname]; name != "" || !network.AllowsPersistentIPs {
+		return in.IPAMClaims[name]
+	}
+	for _, c := range in.IPAMClaims {
+		if pod.IsIPAMClaimNamedAfterInterface(c.Name, ifname) {
+			return c
+		}
+	}
+	return nil
 }
 
 // nodesOfPools returns the nodes on which the interface can get an address from one of the pools. The pools

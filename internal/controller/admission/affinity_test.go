@@ -36,6 +36,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -56,6 +57,7 @@ func startAffinityServer(t *testing.T) *affinityServer {
 	s := &affinityServer{admin: apitest.Must[*cluster.Client](t)(cluster.New(config, nil))}
 	apitest.Grant(t, config, "multus: {enableMultusConfig: false}")
 	apitest.InstallNetworks(t, config)
+	apitest.InstallKind(t, config, []byte(apitest.IPAMClaims))
 	own := apitest.As(t, config, apitest.ControllerAccount)
 	own.Wrap(s.observeReads)
 	client := apitest.Must[*cluster.Client](t)(cluster.New(own, nil))
@@ -202,6 +204,7 @@ func TestAffinity(t *testing.T) {
 	t.Run("WebhookSeesOnlyPodsThatNameAPoolOrANetwork", s.otherPods)
 	t.Run("PodFollowsItsNetworkAndNamespaceAsTheyChange", s.networksAndNamespaces)
 	t.Run("KeptAddressIsPreferredOrRequired", s.keptAddresses)
+	t.Run("IPAMClaimCountsBeforeThePodRefersToIt", s.generatedIPAMClaims)
 	t.Run("CopyGetsNewAffinityAndManifestCanBeAppliedAgain", s.copies)
 	t.Run("NoPodIsRefusedOrWaitsLong", s.failures)
 	t.Run("PodWithoutKeptAddressesCostsNoRequest", s.statelessPods)
@@ -259,6 +262,28 @@ func (s *affinityServer) keptAddresses(t *testing.T) {
 	s.await(t, "name: db-0, annotations: {holdfast.dev/node-affinity: required, "+inBothRacks+"}"+ofSetDB, "rack In b")
 	s.await(t, "annotations: {"+inBothRacks+"}, labels: {kubevirt.io: virt-launcher},"+
 		"ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: vm, uid: u, controller: true}]", "rack In b")
+}
+
+// The webhook of KubeVirt's ipam-extensions adds ipam-claim-reference after Holdfast's has run.
+func (s *affinityServer) generatedIPAMClaims(t *testing.T) {
+	const claims = "/apis/k8s.cni.cncf.io/v1alpha1/namespaces/default/ipamclaims"
+	for name, allows := range map[string]bool{"persistent": true, "plain": false} {
+		s.create(t, definitions, fmt.Sprintf(`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: %s}, spec: {config:
+  '{"name": "lan", "allowPersistentIPs": %t, "type": "bridge", "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["rack-*"]}}'}}`, name, allows))
+	}
+	for network, addr := range map[string]string{"front": "10.152.0.2", "back": "10.152.1.2"} {
+		s.create(t, claims, fmt.Sprintf(`{apiVersion: k8s.cni.cncf.io/v1alpha1, kind: IPAMClaim,
+  metadata: {name: guest.%s, labels: {kubevirt.io/vm: guest}}, spec: {network: lan, interface: ""}}`, network))
+		s.send(t, s.admin.Kube().REST().Patch(types.MergePatchType), claims+"/guest."+network+"/status", "status: {ips: ["+addr+"/24]}")
+	}
+	for _, test := range []struct{ machine, definition, network, want string }{
+		{"guest", "persistent", "front", "rack In a"}, {"guest", "persistent", "back", "rack In b"},
+		{"guest", "plain", "back", "rack In a,b"}, {"other", "persistent", "back", "rack In a,b"},
+	} {
+		s.await(t, fmt.Sprintf(`annotations: {k8s.v1.cni.cncf.io/networks: %s@%s}, labels: {kubevirt.io: virt-launcher},
+  ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: %s, uid: u, controller: true}]`,
+			test.definition, selection.KubeVirtInterfaceName(test.network), test.machine), test.want)
+	}
 }
 
 func (s *affinityServer) copies(t *testing.T) {

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -148,6 +149,26 @@ func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.P
 		} else if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("read IPAMClaim %s: %w", name, err)
 		}
+	}
+	return r.readGeneratedIPAMClaims(ctx, pod, in)
+}
+
+// readGeneratedIPAMClaims adds the IPAMClaims that KubeVirt's ipam-extensions have created for the pod's machine. Their
+// webhook runs after Holdfast's, so a new pod does not refer to them yet.
+func (r *AffinityReader) readGeneratedIPAMClaims(ctx context.Context, pod *selection.Pod, in *affinity.Inputs) error {
+	allowed := slices.ContainsFunc(slices.Collect(maps.Values(in.Networks)), func(n affinity.Network) bool { return n.AllowsPersistentIPs })
+	if !allowed || pod.Machine == "" || len(validation.IsValidLabelValue(pod.Machine)) > 0 {
+		return nil
+	}
+	options, listed := metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}, 0
+	_, err := bounded.List(ctx, r.client.Kube().IPAMClaims(pod.Object.Namespace).List, options, func(stored *ipamclaim.IPAMClaim) bool {
+		stored.Slim()
+		in.IPAMClaims[stored.Name] = new(*stored)
+		listed++
+		return listed < bounded.PlacedInterfaces
+	})
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("read the IPAMClaims of virtual machine %s: %w", pod.Machine, err)
 	}
 	return nil
 }
