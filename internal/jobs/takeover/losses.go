@@ -22,7 +22,7 @@ import (
 // This file finds what the stored objects have and Holdfast has not. It knows no version of Spiderpool, apart from the
 // marks of its cloud providers.
 
-// changesNothing ends the message of each finding that stops [PrepareSwitchToHoldfast] for good.
+// changesNothing ends the message of each finding that stops [PrepareSwitchToHoldfast].
 const changesNothing = ". Until then, holdfast takeover changes nothing"
 
 // cloudProviderKey is an annotation and a label of pools whose addresses a cloud provider supplies.

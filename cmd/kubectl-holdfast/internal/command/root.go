@@ -15,12 +15,13 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
 // These are the exit codes. Only `kubectl holdfast check` uses exitAuditIncomplete: it means that some records
-// could not be read.
+// could not be read. The package takeover has the codes of `kubectl holdfast takeover`.
 const (
 	exitOK              = 0
 	exitFailed          = 1
@@ -98,7 +99,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	root.AddCommand(
 		s.newShowAddressesCommand(), s.newFreeAddressesCommand(), s.newPoolPartsCommand(), s.newExplainPoolChoiceCommand(),
 		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newRenumberCommand(), s.newExportCommand(),
-		s.newBugReportCommand(version),
+		s.newTakeoverCommand(), s.newBugReportCommand(version),
 	)
 	return root
 }
@@ -137,11 +138,20 @@ func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	}
 }
 
-// newClusterReader returns a Reader for the cluster that the flags select.
-func (s *cliSession) newClusterReader() (*reader.Reader, error) {
+// restConfig returns the connection to the cluster that the flags select.
+func (s *cliSession) restConfig() (*rest.Config, error) {
 	config, err := s.flags.ToRESTConfig()
 	if err != nil {
 		return nil, fmt.Errorf("there is no cluster to ask: set KUBECONFIG or --kubeconfig: %w", err)
+	}
+	return config, nil
+}
+
+// newClusterReader returns a Reader for the cluster that the flags select.
+func (s *cliSession) newClusterReader() (*reader.Reader, error) {
+	config, err := s.restConfig()
+	if err != nil {
+		return nil, err
 	}
 	return reader.New(config)
 }
