@@ -1,52 +1,88 @@
 package command
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
 func (s *cliSession) newExportCommand() *cobra.Command {
-	format := "yaml"
+	format, moved := "yaml", false
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Print subnets, pools, networks and who has which address, for another cluster",
 		Long: "Print manifests that give StatefulSet pods, operators' pods and virtual machines their addresses in another\n" +
 			"cluster. Apply them there before these pods start. Applications get the ranges of their automatic pools again.\n" +
-			"The export has all namespaces, unless you name one with -n.",
+			"The export has all namespaces, unless you name one with -n.\n\n" +
+			"One range belongs to one cluster: two clusters with the same pool give two pods the same address. So end the pods of\n" +
+			"this cluster and delete its subnets and pools first. To move one namespace while the others stay, follow the last\n" +
+			"example. It reserves the namespace's addresses in this cluster, and all other addresses in the new one.",
 		Example: `  # Manifests for Git
   kubectl holdfast export > addresses.yaml
   # The addresses of a namespace, for a spreadsheet
-  kubectl holdfast export -n shop -o csv > shop.csv`,
+  kubectl holdfast export -n shop -o csv > shop.csv
+  # One namespace moves to the cluster of the context new
+  kubectl holdfast export -n shop -o reservation | kubectl apply -f -
+  kubectl holdfast export -n shop --moved > shop.yaml &&
+    kubectl delete namespace shop &&
+    kubectl --context new apply -f shop.yaml`,
 		Args: requireArgs(0, 0, "-n NAMESPACE"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if format != "yaml" && format != "csv" {
-				return fmt.Errorf("there is no output format %q: type -o yaml or csv", format)
-			}
-			r, err := s.newClusterReader()
-			if err != nil {
-				return err
-			}
-			namespace := *s.flags.Namespace
-			if s.allNamespaces {
-				namespace = ""
-			}
-			objects, err := r.ReadForExport(cmd.Context(), namespace, format == "csv")
-			if err != nil {
-				return err
-			}
-			write := objects.WriteManifests
-			if format == "csv" {
-				write = objects.WriteCSV
-			}
-			notes, err := write(s.Out)
+			notes, err := s.writeExport(cmd.Context(), format, moved)
 			for _, text := range notes {
 				fmt.Fprintln(s.ErrOut, "note: "+replaceControlChars(text))
 			}
 			return err
 		},
 	}
-	cmd.Flags().StringVarP(&format, "output", "o", format, "`format`: yaml or csv")
+	cmd.Flags().StringVarP(&format, "output", "o", format, "`format`: yaml, csv, or reservation for the SpiderReservedIPs that begin the move of a namespace")
+	cmd.Flags().BoolVar(&moved, "moved", false, "let the other cluster assign only the addresses that this one has reserved as moved")
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "export all namespaces, which is the default")
 	return cmd
+}
+
+func (s *cliSession) writeExport(ctx context.Context, format string, moved bool) (notes []string, err error) {
+	namespace := *s.flags.Namespace
+	if s.allNamespaces {
+		namespace = ""
+	}
+	isMove := moved || format == "reservation"
+	switch {
+	case !slices.Contains([]string{"yaml", "csv", "reservation"}, format):
+		return nil, fmt.Errorf("there is no output format %q: type -o yaml, csv or reservation", format)
+	case moved && format != "yaml":
+		return nil, fmt.Errorf("--moved prints manifests: leave out -o %s", format)
+	case isMove && namespace == "":
+		return nil, errors.New("the namespace that moves is missing: name it with -n")
+	}
+	r, err := s.newClusterReader()
+	if err != nil {
+		return nil, err
+	}
+	scope, needs := namespace, reader.ExportNeeds{Pods: format == "csv", Manifests: format != "csv"}
+	if isMove { // The addresses of the other namespaces have to stay.
+		scope, needs.Pods = "", true
+	}
+	objects, err := r.ReadForExport(ctx, scope, needs)
+	switch {
+	case err != nil:
+		return nil, err
+	case format == "csv":
+		return objects.WriteCSV(s.Out)
+	case namespace != "" && !objects.HasNamespace(namespace):
+		return nil, fmt.Errorf("there is no namespace %s: name another with -n, or type -A for all", namespace)
+	case format == "reservation":
+		return nil, objects.WriteReservations(s.Out, namespace)
+	case moved:
+		if notes, err = objects.LimitToMoved(namespace); err != nil {
+			return nil, err
+		}
+	}
+	more, err := objects.WriteManifests(s.Out)
+	return append(notes, more...), err
 }

@@ -1,5 +1,5 @@
 // Package export turns the objects of a cluster into manifests for another cluster (manifests.go, endpoints.go), or
-// into a list of addresses (csv.go). It makes no request.
+// into a list of addresses (csv.go). move.go divides the ranges between two clusters. The package makes no request.
 package export
 
 import (
@@ -40,6 +40,9 @@ type Objects struct {
 	Blocks     []*ipblock.Object
 	Pods       []holder.Pod
 	IPAMClaims []ipamclaim.IPAMClaim
+
+	// isLimitedToMoved is set by [Objects.LimitToMoved].
+	isLimitedToMoved bool
 }
 
 // HasNamespace reports whether the cluster has the namespace.
@@ -47,7 +50,7 @@ func (o *Objects) HasNamespace(name string) bool {
 	return slices.ContainsFunc(o.Namespaces, func(n *unstructured.Unstructured) bool { return n.GetName() == name })
 }
 
-// WriteManifests writes the manifests, and returns a note about everything that they lack.
+// WriteManifests writes the manifests, and returns a note about everything that they lack, and one about their use.
 //
 // The order matters. A pool's survey pins the addresses of the endpoints that exist before the pool, and no pod gets
 // an address of the pool before that survey. Subnets follow the pools, so that the controller gives no application a
@@ -64,6 +67,7 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 	}
 	namespaces := slices.DeleteFunc(slices.Clone(o.Namespaces), func(n *unstructured.Unstructured) bool { return !used[n.GetName()] })
 	var text strings.Builder
+	text.WriteString("# Note: " + o.ownershipWarning() + ".\n")
 	for _, group := range [][]*unstructured.Unstructured{namespaces, o.Reservations, endpoints, o.Pools, o.Subnets, networks} {
 		slices.SortFunc(group, func(x, y *unstructured.Unstructured) int {
 			return cmp.Or(cmp.Compare(x.GetNamespace(), y.GetNamespace()), cmp.Compare(x.GetName(), y.GetName()), cmp.Compare(x.GetKind(), y.GetKind()))
@@ -91,7 +95,7 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 		}
 	}
 	_, err = io.WriteString(out, text.String())
-	return notes, err
+	return append(notes, o.ownershipWarning()), err
 }
 
 // adviseRepeatingEdits returns the command that gives an object of the chart the edits which its values lack, or "".

@@ -3,7 +3,6 @@ package reader
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -20,10 +19,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
-// ReadForExport reads the objects of an export, of one namespace or of all. It reads pods for a list of addresses, and
-// networks and namespaces otherwise. A missing permission is an error, because the export would be incomplete.
+// ExportNeeds says which objects an export needs besides pools, reservations, SpiderEndpoints and IPBlocks.
+type ExportNeeds struct {
+	// Pods are needed for the addresses in use. Manifests stands for subnets, networks, namespaces and IPAMClaims.
+	Pods, Manifests bool
+}
+
+// ReadForExport reads the objects of an export, of one namespace or of all.
+// A missing permission is an error, because the export would be incomplete.
 // Only the permission for subnets may be missing, as it is in roles that were written for an earlier release.
-func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressList bool) (*export.Objects, error) {
+func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs ExportNeeds) (*export.Objects, error) {
 	client, err := dynamic.NewForConfig(r.config)
 	if err != nil {
 		return nil, err
@@ -47,14 +52,17 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressLis
 				func(b *v1alpha1.IPBlock) { o.Blocks = append(o.Blocks, ipblock.DecodeForCache(b)) }))
 		},
 	}
-	if addressList {
-		return o, runParallel(append(calls, func() error {
+	if needs.Pods {
+		calls = append(calls, func() error {
 			return r.explainAPIError("pods", kube.ForEachListed(ctx, r.kube.Pods(namespace).List, metav1.ListOptions{}, func(pod *corev1.Pod) {
 				if p, ok := holder.PodOf(pod); ok {
 					o.Pods = append(o.Pods, p)
 				}
 			}))
-		})...)
+		})
+	}
+	if !needs.Manifests {
+		return o, runParallel(calls...)
 	}
 	err = runParallel(append(calls,
 		func() error {
@@ -73,9 +81,6 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressLis
 			o.IPAMClaims, err = r.api.IPAMClaims(ctx, namespace, metav1.ListOptions{})
 			return ignoreMissingKind(r.explainAPIError("ipamclaims", err))
 		})...)
-	if err == nil && namespace != "" && !o.HasNamespace(namespace) {
-		return nil, fmt.Errorf("there is no namespace %s: name another with -n, or type -A for all", namespace)
-	}
 	return o, err
 }
 
