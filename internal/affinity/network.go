@@ -1,7 +1,6 @@
 package affinity
 
 import (
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -10,19 +9,13 @@ const holdfastIPAMType = "spiderpool"
 
 // Network holds what a network's CNI configuration makes the plugin send to the agent. The zero value is a
 // network about which nothing is known.
-type Network struct {
-	why.NetworkIPAMSettings
-	// AllowsPersistentIPs is set if KubeVirt's ipam-extensions give each virtual machine of the network an IPAMClaim.
-	AllowsPersistentIPs bool
-}
+type Network struct{ why.NetworkIPAMSettings }
 
 // ParseNetwork parses the CNI configuration or configuration list of the network namespace/name. An invalid
 // configuration counts as unknown.
 func ParseNetwork(name, config string) Network {
 	settings, _ := why.ParseNetwork(name, config)
-	var keys struct{ AllowPersistentIPs bool }
-	_ = bounded.JSON(config, &keys) // The key is then false.
-	return Network{settings, keys.AllowPersistentIPs}
+	return Network{settings}
 }
 
 func (n *Network) usesHoldfast() bool { return n.IPAM == holdfastIPAMType }

@@ -54,6 +54,8 @@ type NetworkIPAMSettings struct {
 	// MatchMasterSubnet restricts the network to pools whose subnet is configured on the node's master
 	// interface.
 	MatchMasterSubnet bool
+	// AllowsPersistentIPs is set if KubeVirt's ipam-extensions give each virtual machine of the network an IPAMClaim.
+	AllowsPersistentIPs bool
 	// Config identifies the network as a SpiderEndpoint does, and has the ranges of a former IPAM.
 	Config selection.NetworkConfig
 	// StaticAddresses lists the addresses in args.cni.ips.
@@ -113,7 +115,8 @@ type pluginConfig struct {
 // parseMainPlugin adds what the first plugin with an IPAM sends to the agent besides the pools.
 func (n *NetworkIPAMSettings) parseMainPlugin(text string) {
 	var list struct {
-		Name string
+		Name               string
+		AllowPersistentIPs bool
 		pluginConfig
 		Plugins []pluginConfig
 	}
@@ -121,6 +124,7 @@ func (n *NetworkIPAMSettings) parseMainPlugin(text string) {
 	plugins := append([]pluginConfig{list.pluginConfig}, list.Plugins...)
 	p := plugins[max(0, slices.IndexFunc(plugins, func(p pluginConfig) bool { return p.IPAM != nil }))]
 	n.Config.Name, n.Config.Link, n.StaticAddresses = list.Name, cmp.Or(p.Master, p.Bridge), p.Args.CNI.IPs
+	n.AllowsPersistentIPs = list.AllowPersistentIPs
 	if vlan := cmp.Or(p.VLAN, p.VLANID); n.Config.Link != "" && vlan != 0 {
 		n.Config.Link = fmt.Sprintf("%s.%d", n.Config.Link, vlan)
 	}
