@@ -51,7 +51,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		entries, err = a.assign(ctx, x)
 		a.ipamClaims.recordAddResult(pod, q.Interface, err)
 		if err != nil {
-			return nil, err
+			return nil, x.withPools(err)
 		}
 		a.leaseLoop.triggerIfLowOnAddresses(x.request.Families)
 		a.reportOutcome(x, entries)

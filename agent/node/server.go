@@ -124,6 +124,7 @@ func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string
 	result, err := serve(metrics.WithRequestCause(ctx, filepath.Base(path)), q)
 	took := a.Now().Sub(begin)
 	a.metrics.ObserveCNIRequest(path, err, took)
+	a.observeRefusal(path, q, err)
 	a.logRequest(ctx, path, q, result, err, took, addresses...)
 	return result, err
 }

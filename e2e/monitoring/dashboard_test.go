@@ -26,18 +26,20 @@ import (
 )
 
 // TestDashboardShowsAgentAndController has a Prometheus scrape the agent of a node and a controller,
-// while pods start and end, and asks it each query of the dashboard.
+// while pods start, end and are refused and Multus is down, and asks it each query of the dashboard.
 func TestDashboardShowsAgentAndController(t *testing.T) {
 	t.Parallel()
 	path := apitest.Program(t, "prometheus")
 	n := newNode(t)
 	n.run(t, agent.RoleNode, n.http[0])
 	n.run(t, agent.RoleCluster, n.http[1])
-	server := startPrometheus(t, path, n.http)
+	n.daemonPods(t)
+	server := startPrometheus(t, path, n.http[0], n.http[1], failingKubelet(t))
 	queries, started := queries(t), 0
 	var shown []string
 	await(t, "each query has data", func() error {
 		n.churn(t, fmt.Sprintf("pod-%d", started)) // a rate of nothing is no number
+		n.refuse(t, fmt.Sprintf("refused-%d", started), "holdfast.dev/addresses", `{"eth0": ["10.9.9.9"]}`)
 		started++
 		var without []string
 		shown = nil
@@ -103,7 +105,8 @@ func (n *node) run(t *testing.T, role agent.Role, address string) {
 	go func() {
 		ended <- agent.Run(ctx, servers.Config(t), agent.Options{
 			Role: role, NodeName: "worker", Namespace: "kube-system", PodName: string(role), Version: "test",
-			Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), HTTPAddress: address,
+			WebhookAddress: map[agent.Role]string{agent.RoleCluster: "127.0.0.1:0"}[role],
+			Socket:         n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), HTTPAddress: address,
 		}, config, slog.New(slog.DiscardHandler))
 	}()
 	t.Cleanup(func() {
@@ -134,10 +137,10 @@ func (n *node) churn(t *testing.T, name string) {
 }
 
 // startPrometheus starts a server that scrapes the targets, and returns its URL.
-func startPrometheus(t *testing.T, path string, targets [2]string) string {
+func startPrometheus(t *testing.T, path string, targets ...string) string {
 	t.Helper()
 	dir, listen := t.TempDir(), apitest.FreeAddress(t)
-	config := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms}\nscrape_configs: [{job_name: holdfast, static_configs: [{targets: [%q, %q]}]}]\n", targets[0], targets[1])
+	config := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms}\nscrape_configs: [{job_name: holdfast, static_configs: [{targets: [%s]}]}]\n", strings.Join(targets, ", "))
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}

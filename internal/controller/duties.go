@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/placement"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/controller/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
@@ -59,6 +60,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"pools":      func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
 		"networks":   func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
 		"nodes":      func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
+		"readiness":  func(log *slog.Logger) { readiness.Run(ctx, c.Kube, c.Namespace, caches.Nodes, c.Metrics, log) },
 		"policies":   func(log *slog.Logger) { netpolicy.Run(ctx, c.Kube, c.networkPolicySettings(), caches, log) },
 		"coordinators": func(log *slog.Logger) {
 			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)

@@ -66,6 +66,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 	}
 	for {
 		d := &Daemon{Options: o, Log: log, Now: time.Now, Metrics: metrics.New(o.Version, queues)}
+		d.Metrics.RegisterNodeName(o.NodeName)
 		if guard := panics.GuardOf(ctx); guard != nil {
 			d.Metrics.RegisterPanics(guard.Count)
 		}

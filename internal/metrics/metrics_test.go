@@ -26,7 +26,8 @@ func TestManualListsEachMetricWithItsLabels(t *testing.T) {
 	NewNode(m).RegisterLeaseMetrics(l)
 	m.RegisterCertificateExpiry(func() time.Time { return time.Time{} })
 	m.RegisterPanics(func() uint64 { return 0 })
-	m.MustRegister(NewCluster(false))
+	m.RegisterNodeName("worker")
+	m.MustRegister(NewCluster(false), NewComponents(nil))
 	descriptions := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descriptions)

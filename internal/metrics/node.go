@@ -31,12 +31,15 @@ type Node struct {
 	// is 1 if the agent found leases but no journal when it started. The agent sets both.
 	Leftover     prometheus.Gauge
 	JournalsLost prometheus.Counter
+	// Refusals are the pods that do not start, because the agent refuses their requests.
+	Refusals *Refusals
 }
 
 // NewNode registers the metrics of an agent.
 func NewNode(registry prometheus.Registerer) *Node {
 	m := &Node{
 		registry: registry,
+		Refusals: newRefusals(),
 		requests: newCounterVec("holdfast_cni_requests_total",
 			"Requests of the CNI plugin, by verb and outcome: ok, exhausted, error.", "verb", "outcome"),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -64,11 +67,12 @@ func NewNode(registry prometheus.Registerer) *Node {
 		m.conflicts.WithLabelValues(outcome)
 	}
 	m.requests.WithLabelValues("add", "exhausted")
+	m.requests.WithLabelValues("add", "error")
 	for _, reason := range []string{ReleasedByDel, ReleasedByGC, ReleasedWithoutDel} {
 		m.releasedByReason[reason] = prometheus.NewCounter(releasedAddressesOpts(reason))
 		registry.MustRegister(m.releasedByReason[reason])
 	}
-	registry.MustRegister(m.requests, m.duration, m.conflicts, m.Leftover, m.JournalsLost, m.journalSync)
+	registry.MustRegister(m.requests, m.duration, m.conflicts, m.Leftover, m.JournalsLost, m.journalSync, m.Refusals)
 	return m
 }
 

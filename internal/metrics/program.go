@@ -47,6 +47,13 @@ func (m *Program) CountingTransport(next http.RoundTripper) http.RoundTripper {
 	return &requestCounter{next: next, requests: m.Requests, responses: m.responses}
 }
 
+// RegisterNodeName registers the gauge by which alerts find the node of a scraped address.
+func (m *Program) RegisterNodeName(name string) {
+	m.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "holdfast_node_info", Help: "1, with the node on which the program runs.", ConstLabels: prometheus.Labels{"node": name},
+	}, func() float64 { return 1 }))
+}
+
 // RegisterCertificateExpiry registers a gauge for the expiry time of the webhook's certificate.
 func (m *Program) RegisterCertificateExpiry(expiry func() time.Time) {
 	m.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

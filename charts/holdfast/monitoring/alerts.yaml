@@ -1,16 +1,104 @@
 # Alerts for any Prometheus: name this file in rule_files, or install it as a PrometheusRule with
 # spiderpoolAgent.prometheus.prometheusRule.install. docs/monitoring.md says what to do about each.
+#
+# An agent's alerts get their node from holdfast_node_info. Agents of older releases lack it, and are
+# named by their address. Where the scrape adds a label node, a metric's own is called exported_node.
 groups:
   - name: holdfast
     rules:
-      - alert: HoldfastPodsWaitForAddresses
-        expr: sum without (verb, outcome) (increase(holdfast_cni_requests_total{verb="add", outcome="exhausted"}[5m])) > 0
-        for: 1m
+      - alert: HoldfastAgentDown
+        # The average catches a pod that is ready between its crashes. Failed scrapes count only while no
+        # controller reports.
+        expr: >-
+          max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="agent"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
+          or (up{job=~".*holdfast-agent"} or up and on (job, instance) last_over_time(holdfast_assigning_until_timestamp_seconds[3h])) == 0
+          unless on () last_over_time(holdfast_component_ready[4m])
+        for: 3m
         labels: {severity: critical}
         annotations:
-          summary: 'Pods on the node of agent {{ $labels.instance }} wait, because their pools have no address left'
+          summary: 'The agent of node {{ or $labels.node $labels.instance }} is down: new pods there get no address'
+          runbook: docs/monitoring.md#holdfastagentdown
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastagentdown
+      - alert: HoldfastMultusDown
+        expr: >-
+          max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="multus"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Multus is not ready on node {{ $labels.node }}: new pods there may not start, or lack their networks'
+          runbook: docs/monitoring.md#holdfastmultusdown
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastmultusdown
+      - alert: HoldfastControllerDown
+        expr: >-
+          max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="controller"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
+          or (up{job=~".*holdfast-controller"} or up and on (job, instance) last_over_time(holdfast_elected[3h])) == 0
+          unless on () last_over_time(holdfast_component_ready[4m])
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A controller {{ if eq $labels.node "(none)" }}finds no node{{ else }}is down on node {{ or $labels.node $labels.instance }}{{ end }}'
+          runbook: docs/monitoring.md#holdfastcontrollerdown
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerdown
+      - alert: HoldfastNodeDown
+        expr: >-
+          max by (node) (label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)"))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.node }} is down, and keeps its addresses and the pods of StatefulSets'
+          runbook: docs/monitoring.md#holdfastnodedown
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnodedown
+      - alert: HoldfastPodsWaitForAddresses
+        # The counter serves agents of older releases, here and in the next alert.
+        expr: >-
+          holdfast_refused_pods{reason="exhausted"}
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or sum without (verb, outcome) (increase(holdfast_cni_requests_total{verb="add", outcome="exhausted"}[3m])) > 0
+          unless on (job, instance) holdfast_node_info
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Pods on node {{ or $labels.node $labels.instance }} wait, because {{ with $labels.pool }}pool {{ . }} has{{ else }}their pools have{{ end }} no address left'
           runbook: docs/monitoring.md#holdfastpodswaitforaddresses
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
+      - alert: HoldfastAddsFail
+        expr: >-
+          holdfast_refused_pods{reason="error"}
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or sum without (verb, outcome) (increase(holdfast_cni_requests_total{verb="add", outcome="error"}[3m])) > 0
+          unless on (job, instance) holdfast_node_info
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The agent of node {{ or $labels.node $labels.instance }} keeps failing to give pods an address{{ with $labels.pool }} of pool {{ . }}{{ end }}'
+          runbook: docs/monitoring.md#holdfastaddsfail
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddsfail
+      - alert: HoldfastPodsRefused
+        expr: >-
+          holdfast_refused_pods{reason="request"}
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Pods on node {{ $labels.node }} get no address{{ with $labels.pool }} of pool {{ . }}{{ end }}, because of what they or their network ask for'
+          runbook: docs/monitoring.md#holdfastpodsrefused
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodsrefused
+      - alert: HoldfastSandboxesFail
+        # Multus and the main plugin can fail before the agent is asked. Only the kubelet counts that.
+        expr: >-
+          sum by (node) (increase(kubelet_run_podsandbox_errors_total{node!=""}[3m])
+          or label_replace(increase(kubelet_run_podsandbox_errors_total{node=""}[3m]), "node", "$1", "instance", "(.+)")) > 0
+          unless on (node) (holdfast_refused_pods
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Pods on node {{ $labels.node }} keep failing to get their network, and the agent has refused none'
+          runbook: docs/monitoring.md#holdfastsandboxesfail
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
       - alert: HoldfastPoolNearlyFull
         expr: >-
           sum by (pool) (holdfast_pool_addresses{state="assigned"})
@@ -55,26 +143,35 @@ groups:
           runbook: docs/monitoring.md#holdfastsubnetnearlyfull
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnetnearlyfull
       - alert: HoldfastNodeCutOff
-        expr: holdfast_assigning_until_timestamp_seconds < time()
+        expr: >-
+          (holdfast_assigning_until_timestamp_seconds < time())
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or on (job, instance) (holdfast_assigning_until_timestamp_seconds < time())
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The agent {{ $labels.instance }} has not heard from the API server: new pods of its node get no address'
+          summary: 'The agent of node {{ or $labels.node $labels.instance }} has not heard from the API server: new pods of its node get no address'
           runbook: docs/monitoring.md#holdfastnodecutoff
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnodecutoff
       - alert: HoldfastJournalLost
-        expr: holdfast_journal_lost_total > 0 and time() - process_start_time_seconds < 3600
+        expr: >-
+          (holdfast_journal_lost_total > 0 and time() - process_start_time_seconds < 3600)
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or on (job, instance) (holdfast_journal_lost_total > 0 and time() - process_start_time_seconds < 3600)
         labels: {severity: warning}
         annotations:
-          summary: 'The agent {{ $labels.instance }} found no record of the addresses of its node'
+          summary: 'The agent of node {{ or $labels.node $labels.instance }} found no record of its addresses'
           runbook: docs/monitoring.md#holdfastjournallost
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastjournallost
       - alert: HoldfastAddressesNotGivenBack
-        expr: holdfast_leftover_addresses > 0
+        expr: >-
+          (holdfast_leftover_addresses > 0)
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or on (job, instance) (holdfast_leftover_addresses > 0)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'The node of agent {{ $labels.instance }} keeps {{ $value }} addresses of pods that are gone'
+          summary: 'Node {{ or $labels.node $labels.instance }} keeps {{ $value }} addresses of pods that are gone'
           runbook: docs/monitoring.md#holdfastaddressesnotgivenback
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressesnotgivenback
       - alert: HoldfastNobodyElected
@@ -86,17 +183,41 @@ groups:
           runbook: docs/monitoring.md#holdfastnobodyelected
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnobodyelected
       - alert: HoldfastAddressConflict
-        expr: sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0
+        expr: >-
+          (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0)
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or on (job, instance) (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0)
         labels: {severity: warning}
         annotations:
-          summary: 'An external host uses an address of a pool, as the agent {{ $labels.instance }} found'
+          summary: 'An external host uses an address of a pool, as the agent of node {{ or $labels.node $labels.instance }} found'
           runbook: docs/monitoring.md#holdfastaddressconflict
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressconflict
       - alert: HoldfastControllerPanicked
         # A panic before the first scrape shows as no increase.
-        expr: increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600)
+        expr: >-
+          (increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600))
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
+          or on (job, instance) (increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600))
         labels: {severity: warning}
         annotations:
-          summary: 'The controller {{ $labels.instance }} has skipped an object because of a bug'
+          summary: 'The controller on node {{ or $labels.node $labels.instance }} has skipped an object because of a bug'
           runbook: docs/monitoring.md#holdfastcontrollerpanicked
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
+      - alert: HoldfastWebhookCertificateEndsSoon
+        expr: >-
+          min(holdfast_webhook_certificate_expiration_timestamp_seconds - time() > 0) < 30 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate of the webhook ends in {{ $value | humanizeDuration }}'
+          runbook: docs/monitoring.md#holdfastwebhookcertificateendssoon
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastwebhookcertificateendssoon
+      - alert: HoldfastWebhookCertificateInvalid
+        expr: >-
+          min(holdfast_webhook_certificate_expiration_timestamp_seconds) <= time()
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The certificate of the webhook has ended or is missing: pools are not checked, and pods are scheduled without regard to them'
+          runbook: docs/monitoring.md#holdfastwebhookcertificateinvalid
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastwebhookcertificateinvalid

@@ -29,6 +29,8 @@ spec:
   podMetricsEndpoints:
     - port: {{ $secure | ternary "metrics" "http" }}
       path: /metrics
+      relabelings:
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
       {{- with $monitor.interval }}
       interval: {{ . }}
       {{- end }}

@@ -53,12 +53,12 @@ tests:
               runbook: docs/monitoring.md#holdfastpoolfullsoon
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpoolfullsoon
       - {eval_time: 29m, alertname: HoldfastPodsWaitForAddresses}
-      - eval_time: 33m
+      - eval_time: 37m
         alertname: HoldfastPodsWaitForAddresses
         exp_alerts:
           - exp_labels: {severity: critical, instance: n}
             exp_annotations:
-              summary: Pods on the node of agent n wait, because their pools have no address left
+              summary: Pods on node n wait, because their pools have no address left
               runbook: docs/monitoring.md#holdfastpodswaitforaddresses
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
 
@@ -129,7 +129,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: cut}
             exp_annotations:
-              summary: 'The agent cut has not heard from the API server: new pods of its node get no address'
+              summary: 'The agent of node cut has not heard from the API server: new pods of its node get no address'
               runbook: docs/monitoring.md#holdfastnodecutoff
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnodecutoff
       - eval_time: 5m
@@ -137,7 +137,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: cut}
             exp_annotations:
-              summary: The agent cut found no record of the addresses of its node
+              summary: The agent of node cut found no record of its addresses
               runbook: docs/monitoring.md#holdfastjournallost
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastjournallost
       - {eval_time: 61m, alertname: HoldfastJournalLost}
@@ -146,7 +146,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: cut}
             exp_annotations:
-              summary: The node of agent cut keeps 2 addresses of pods that are gone
+              summary: Node cut keeps 2 addresses of pods that are gone
               runbook: docs/monitoring.md#holdfastaddressesnotgivenback
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressesnotgivenback
       - eval_time: 6m
@@ -163,7 +163,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: cut}
             exp_annotations:
-              summary: An external host uses an address of a pool, as the agent cut found
+              summary: An external host uses an address of a pool, as the agent of node cut found
               runbook: docs/monitoring.md#holdfastaddressconflict
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressconflict
       - {eval_time: 40m, alertname: HoldfastAddressConflict}
@@ -181,7 +181,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: early}
             exp_annotations:
-              summary: The controller early has skipped an object because of a bug
+              summary: The controller on node early has skipped an object because of a bug
               runbook: docs/monitoring.md#holdfastcontrollerpanicked
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
       - eval_time: 75m
@@ -189,7 +189,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: late}
             exp_annotations:
-              summary: The controller late has skipped an object because of a bug
+              summary: The controller on node late has skipped an object because of a bug
               runbook: docs/monitoring.md#holdfastcontrollerpanicked
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
       - {eval_time: 140m, alertname: HoldfastControllerPanicked}

@@ -1,0 +1,128 @@
+package monitoring
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/agent"
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+)
+
+// TestAlertsNameNodeAndPoolOfRealPrograms asks a Prometheus for the alerts' expressions, without their delays.
+func TestAlertsNameNodeAndPoolOfRealPrograms(t *testing.T) {
+	t.Parallel()
+	path := apitest.Program(t, "prometheus")
+	n := newNode(t)
+	empty := v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16"}
+	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "empty", empty); err != nil {
+		t.Fatal(err)
+	}
+	n.run(t, agent.RoleNode, n.http[0])
+	n.run(t, agent.RoleCluster, n.http[1])
+	n.daemonPods(t)
+	server := startPrometheus(t, path, n.http[0], n.http[1])
+	n.refuse(t, "waits", "ipam.spidernet.io/ippool", `{"ipv4": ["empty"]}`)
+	retry := n.refuse(t, "misspelt", "ipam.spidernet.io/ippool", `{"ipv4": ["late"]}`)
+	expressions := alertExpressions(t)
+	fires := func(alert string, labels ...string) {
+		t.Helper()
+		await(t, fmt.Sprintf("%s has %q", alert, labels), func() error {
+			values, err := ask(t.Context(), server, expressions[alert])
+			if err != nil {
+				t.Fatalf("%s: %v", alert, err)
+			}
+			isLacking := func(label string) bool { return !slices.Contains(strings.Fields(strings.Join(values, " ")), label) }
+			if len(values) != min(len(labels), 1) || slices.ContainsFunc(labels, isLacking) {
+				return fmt.Errorf("it has %q", values)
+			}
+			return nil
+		})
+	}
+	fires("HoldfastPodsWaitForAddresses", "worker", "empty")
+	fires("HoldfastPodsRefused", "worker")
+	fires("HoldfastMultusDown", "worker")
+	fires("HoldfastWebhookCertificateInvalid", "0")
+	fires("HoldfastAgentDown")
+	fires("HoldfastAddsFail")
+
+	late := v2beta1.IPPoolSpec{Subnet: "10.8.0.0/16", IPs: v2beta1.Ranges{"10.8.0.1"}}
+	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "late", late); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "the pod starts", retry)
+	fires("HoldfastPodsRefused")
+}
+
+// alertExpressions returns the expression of each alert by its name.
+func alertExpressions(t *testing.T) map[string]string {
+	t.Helper()
+	var file struct {
+		Groups []struct {
+			Rules []struct{ Alert, Expr string }
+		}
+	}
+	if err := yaml.Unmarshal(apitest.Must[[]byte](t)(os.ReadFile("../../charts/holdfast/monitoring/alerts.yaml")), &file); err != nil {
+		t.Fatal(err)
+	}
+	expressions := map[string]string{}
+	for _, rule := range file.Groups[0].Rules {
+		expressions[rule.Alert] = rule.Expr
+	}
+	return expressions
+}
+
+// daemonPods gives the node a ready agent, a ready controller, and a Multus that is not ready.
+func (n *node) daemonPods(t *testing.T) {
+	t.Helper()
+	pods := n.Kube().Pods("kube-system")
+	for component, ready := range map[string]corev1.ConditionStatus{"agent": "True", "controller": "True", "multus": "False"} {
+		pod := apitest.Must[*corev1.Pod](t)(pods.Create(t.Context(), &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component}},
+			Spec:       corev1.PodSpec{NodeName: "worker", HostNetwork: true, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		}, metav1.CreateOptions{}))
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
+		apitest.Must[*corev1.Pod](t)(pods.UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
+	}
+}
+
+// refuse creates a pod whose annotation makes its ADD fail, and returns the kubelet's next try.
+func (n *node) refuse(t *testing.T, name, key, value string) (retry func() error) {
+	t.Helper()
+	pod := apitest.Must[*corev1.Pod](t)(n.Kube().Pods("default").Create(t.Context(), &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{key: value}},
+		Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+	}, metav1.CreateOptions{}))
+	tries := 0
+	retry = func() error {
+		tries++
+		at := cni.Attachment{ContainerID: fmt.Sprint(name, tries), Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: name, UID: string(pod.UID)}}
+		_, err := n.client.Add(t.Context(), cni.AddRequest{Attachment: at, Network: "net"})
+		return err
+	}
+	if retry() == nil {
+		t.Fatalf("pod %s got an address", name)
+	}
+	return retry
+}
+
+// failingKubelet returns the address of a kubelet's metrics, in which sandboxes keep failing.
+func failingKubelet(t *testing.T) string {
+	var failures atomic.Int64
+	kubelet := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "kubelet_run_podsandbox_errors_total{runtime_handler=\"\"} %d\n", failures.Add(1))
+	}))
+	t.Cleanup(kubelet.Close)
+	return kubelet.Listener.Addr().String()
+}
