@@ -101,7 +101,7 @@ func TestOldestKubernetesAcceptsEachExpression(t *testing.T) {
 	t.Parallel()
 	minor := oldestMinorVersion(t)
 	var variables []cel.EnvOption
-	for _, name := range []string{"self", "oldSelf", "object", "oldObject", "params", "request", "variables"} {
+	for _, name := range []string{"self", "oldSelf", "object", "oldObject", "params", "namespaceObject", "request", "variables"} {
 		variables = append(variables, cel.Variable(name, cel.DynType))
 	}
 	env, err := environment.MustBaseEnvSet(version.MajorMinor(1, minor-1)).NewExpressionsEnv().Extend(variables...)

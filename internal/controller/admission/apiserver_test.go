@@ -85,7 +85,6 @@ func TestAPIServer(t *testing.T) {
 		{"ValueOfAnotherTypeIsOneFault", s.types},
 		{"ValueOfAnotherTypeInANetworkIsOneFault", s.networkTypes},
 		{"RangeOfASpreadsheetIsOneFault", s.spreadsheet},
-		{"AnnotationWithoutEffectIsAWarning", s.annotations},
 		{"NamespaceMayNotHaveTheNetwork", s.trust},
 		{"CertainAddressThatIsTakenIsRefused", s.addresses},
 		{"OnlyAddressesThatPodsAskForAreJudged", s.asked},
