@@ -83,6 +83,7 @@ func webhookClaims(t *testing.T, c *chart) {
 			"mutating/spidersubnets.holdfast.dev":         ignore,
 			"validating/addresses.holdfast.dev":           ignore,
 			"validating/networkpolicies.holdfast.dev":     ignore,
+			"validating/networks.holdfast.dev":            ignore,
 			"validating/spiderippools.holdfast.dev":       ignore,
 			"validating/spidermultusconfigs.holdfast.dev": ignore,
 			"validating/spiderreservedips.holdfast.dev":   ignore,

@@ -146,6 +146,22 @@ webhooks:
     failurePolicy: Ignore
     timeoutSeconds: 5
   {{- end }}
+  {{- if or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig }}
+  # This webhook only warns, about the missing pools of a network that is written by hand.
+  - name: networks.holdfast.dev
+    clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
+    rules:
+      - {apiGroups: [k8s.cni.cncf.io], apiVersions: [v1], resources: [network-attachment-definitions], operations: [CREATE, UPDATE], scope: "*"}
+    matchConditions:
+      - name: names-pools
+        expression: >-
+          !has(object.metadata.ownerReferences) && object.?spec.?config.orValue('').contains('_ippool')
+          && (oldObject == null || object.spec.config != oldObject.?spec.?config.orValue(''))
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 2
+  {{- end }}
   # This webhook only warns, about underlay interfaces that a NetworkPolicy does not cover.
   - name: networkpolicies.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
