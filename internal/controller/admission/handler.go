@@ -259,6 +259,10 @@ func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest)
 		warnings, err := h.config.WarnAboutPolicy(ctx, q)
 		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: warnings}, err
 	}
+	if q.Resource.Resource == "network-attachment-definitions" {
+		v, err := decodeAndValidate(ctx, q, h.validateDefinition)
+		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: v.warnings}, err
+	}
 	if !isSpiderpoolCreateOrUpdate(q) && !isPodOrStatefulSetRequest(q) {
 		return &admissionv1.AdmissionResponse{Allowed: true}, nil
 	}
@@ -351,7 +355,8 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 		return v, err
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
-	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets), h.unknownNodeWarnings(ctx, is, was))}, err
+	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
+		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was))}, err
 }
 
 // validateRemovedAddresses refuses an update that removes addresses in use from a pool. was is nil for a new pool.
@@ -435,7 +440,7 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 	}
 	warnings := multusConfigWarnings(is, definition)
 	if specChanged && len(errs) == 0 {
-		warnings = append(warnings, h.linkWarnings(ctx, is)...)
+		warnings = slices.Concat(warnings, h.linkWarnings(ctx, is), h.networkPoolWarnings(ctx, is))
 	}
 	return verdict{errs, warnings}, nil
 }

@@ -4,11 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
@@ -20,8 +24,10 @@ import (
 )
 
 const (
-	// maxCheckedNodes limits the new names in spec.nodeName that are looked up.
+	// maxCheckedNodes limits the names in spec.nodeName or spec.nodeAffinity that are looked up.
 	maxCheckedNodes = 32
+	// maxCheckedPools limits the names in a network that are looked up, for each IP version.
+	maxCheckedPools = 32
 	// warningTimeout limits the reads for a mere warning. A warning whose read fails is left out.
 	warningTimeout = time.Second
 )
@@ -45,6 +51,123 @@ func (h *Handler) unknownNodeWarnings(ctx context.Context, is, was *v2beta1.Spid
 		return nil
 	}
 	return []string{affinity.DescribeUnknownNodes(is.Name, unknown)}
+}
+
+// unknownHostnameWarnings warns if a write changes spec.nodeAffinity, and that asks for a hostname which no node has.
+// was is nil for a new pool.
+func (h *Handler) unknownHostnameWarnings(ctx context.Context, is, was *v2beta1.SpiderIPPool) []string {
+	selector := is.Spec.NodeAffinity
+	isUnchanged := was != nil && equality.Semantic.DeepEqual(selector, was.Spec.NodeAffinity)
+	if h.config.Kube == nil || selector == nil || isUnchanged {
+		return nil
+	}
+	var names []string
+	if name, ok := selector.MatchLabels[corev1.LabelHostname]; ok {
+		names = append(names, name)
+	}
+	for _, requirement := range selector.MatchExpressions {
+		if requirement.Key == corev1.LabelHostname && requirement.Operator == metav1.LabelSelectorOpIn {
+			names = append(names, requirement.Values...)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	unknown := slices.DeleteFunc(names[:min(len(names), maxCheckedNodes)], func(name string) bool {
+		// The API server answers from its cache, and sends at most the nodes with that label.
+		nodes, err := h.config.Kube.Nodes().List(ctx, metav1.ListOptions{LabelSelector: labels.Set{corev1.LabelHostname: name}.String(), ResourceVersion: "0"})
+		return err != nil || len(nodes.Items) > 0
+	})
+	if len(unknown) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("spec.nodeAffinity of pool %s names %s, and no node has that label %s: kubectl get nodes -L %[3]s shows the values",
+		is.Name, holder.JoinFirstNames(unknown, maxNamesPerMessage), corev1.LabelHostname)}
+}
+
+// networkPoolWarnings warns about the pools that a valid SpiderMultusConfig names, and that do not exist.
+func (h *Handler) networkPoolWarnings(ctx context.Context, smc *v2beta1.SpiderMultusConfig) []string {
+	if smc.Spec.CustomCNI != "" {
+		return h.configPoolWarnings(ctx, "spec.customCNI", smc.Spec.CustomCNI)
+	}
+	block, pools := poolsOfNetwork(&smc.Spec)
+	if pools == nil || smc.Spec.DisableIPAM {
+		return nil
+	}
+	return h.missingPoolWarnings(ctx, "spec."+block+".ippools.ipv%d", pools.IPv4, pools.IPv6)
+}
+
+// poolsOfNetwork returns the name of the block that has a network's settings, and the pools in it or nil.
+func poolsOfNetwork(spec *v2beta1.MultusConfigSpec) (string, *v2beta1.NetworkPools) {
+	switch {
+	case spec.Macvlan != nil:
+		return "macvlan", spec.Macvlan.IPPools
+	case spec.IPvlan != nil:
+		return "ipvlan", spec.IPvlan.IPPools
+	case spec.Vlan != nil:
+		return "vlan", spec.Vlan.IPPools
+	case spec.SRIOV != nil:
+		return "sriov", spec.SRIOV.IPPools
+	case spec.IBSRIOV != nil:
+		return "ibsriov", spec.IBSRIOV.IPPools
+	case spec.IPoIB != nil:
+		return "ipoib", spec.IPoIB.IPPools
+	case spec.OVS != nil:
+		return "ovs", spec.OVS.IPPools
+	case spec.Bridge != nil:
+		return "bridge", spec.Bridge.IPPools
+	}
+	return "", nil
+}
+
+// validateDefinition warns about the missing pools of a hand-written NetworkAttachmentDefinition, and refuses nothing.
+func (h *Handler) validateDefinition(ctx context.Context, is, _ *nadv1.NetworkAttachmentDefinition) (verdict, error) {
+	return verdict{warnings: h.configPoolWarnings(ctx, "spec.config", is.Spec.Config)}, nil
+}
+
+// configPoolWarnings warns about the missing pools of the CNI configuration in a field.
+func (h *Handler) configPoolWarnings(ctx context.Context, field, config string) []string {
+	network, err := why.ParseNetwork("", config)
+	if err != nil || network.IPAM != "spiderpool" {
+		return nil
+	}
+	return h.missingPoolWarnings(ctx, "default_ipv%d_ippool in "+field, network.IPv4, network.IPv6)
+}
+
+// missingPoolWarnings warns about the names and patterns that match no pool. where is the format of their place, and
+// takes the IP version. Only a pattern makes it list the pools.
+func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, ipv6 []string) (warnings []string) {
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	allPools := sync.OnceValues(func() (why.PoolsByName, error) {
+		listed, err := h.reader.listPools(ctx)
+		byName := why.PoolsByName{}
+		for i := range listed {
+			byName[listed[i].Name] = &listed[i]
+		}
+		return byName, err
+	})
+	for _, family := range []struct {
+		version int64
+		names   []string
+		isOff   bool
+	}{{4, ipv4, h.config.Rules.NoIPv4}, {6, ipv6, h.config.Rules.NoIPv6}} {
+		if family.isOff {
+			continue
+		}
+		missing := slices.DeleteFunc(slices.Clone(family.names[:min(len(family.names), maxCheckedPools)]), func(name string) bool {
+			if isObjectName(name) {
+				_, err := h.config.CRDs.IPPools().Get(ctx, name, metav1.GetOptions{})
+				return !apierrors.IsNotFound(err)
+			}
+			pools, err := allPools()
+			return err != nil || len(selection.MissingPools(pools, family.version, []string{name})) == 0
+		})
+		if len(missing) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s names %s, and there is no such pool yet: create the SpiderIPPool or correct the name, or pods that name no pool get no address",
+				fmt.Sprintf(where, family.version), holder.JoinFirstNames(missing, maxNamesPerMessage)))
+		}
+	}
+	return warnings
 }
 
 // namingNetworkWarnings warns if a name or pattern in a network matches no pool any more once a pool is deleted.
