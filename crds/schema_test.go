@@ -332,7 +332,7 @@ func printsColumns(t *testing.T, s server) {
 		t.Fatal(err)
 	}
 	columns, _ = s.table(t, "SpiderMultusConfig", "default")
-	if diff := cmp.Diff([]string{"NAME", "AGE"}, columns); diff != "" {
+	if diff := cmp.Diff([]string{"NAME", "TYPE", "MASTER", "VLAN", "IPV4POOLS", "IPV6POOLS", "AGE"}, columns); diff != "" {
 		t.Error(diff)
 	}
 }

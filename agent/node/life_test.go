@@ -339,7 +339,7 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	}
 	if diff := cmp.Diff(map[string]any{
 		"NAME": "shapes-0", "INTERFACE": "eth0", "IPV4POOL": "shape4", "IPV4": "10.31.0.1/16",
-		"IPV6POOL": "shape6", "IPV6": "fd00:31::1/64", "NODE": "shapes",
+		"IPV6POOL": "shape6", "IPV6": "fd00:31::1/64", "NODE": "shapes", "OTHER-INTERFACES": nil, "OTHER-ADDRESSES": nil,
 	}, printed); diff != "" {
 		t.Errorf("columns (-want +got):\n%s", diff)
 	}

@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderEndpoint
     listKind: SpiderEndpointList
     plural: spiderendpoints
@@ -54,6 +55,14 @@ spec:
       name: RETAINED
       priority: 1
       type: date
+    - description: The interfaces after the first.
+      jsonPath: .status.current.ips[1]['summaryInterfaces','interface']
+      name: OTHER-INTERFACES
+      type: string
+    - description: Their addresses, in the same order.
+      jsonPath: .status.current.ips[1]['summaryAddresses','ipv4','ipv6']
+      name: OTHER-ADDRESSES
+      type: string
     name: v2beta1
     schema:
       openAPIV3Schema:
@@ -163,6 +172,17 @@ spec:
                             type: object
                           type: array
                           x-kubernetes-list-type: atomic
+                        summaryAddresses:
+                          description: |-
+                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
+                            order. A plus joins the two addresses of one interface.
+                          type: string
+                        summaryInterfaces:
+                          description: |-
+                            SummaryInterfaces lists this interface and all later ones, for kubectl
+                            get. Only the second interface has it, and only if they have several
+                            addresses together. Holdfast never reads it.
+                          type: string
                         vlan:
                           default: 0
                           description: Vlan is the VLAN ID of the interface, or 0.
@@ -264,6 +284,17 @@ spec:
                             type: object
                           type: array
                           x-kubernetes-list-type: atomic
+                        summaryAddresses:
+                          description: |-
+                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
+                            order. A plus joins the two addresses of one interface.
+                          type: string
+                        summaryInterfaces:
+                          description: |-
+                            SummaryInterfaces lists this interface and all later ones, for kubectl
+                            get. Only the second interface has it, and only if they have several
+                            addresses together. Holdfast never reads it.
+                          type: string
                         vlan:
                           default: 0
                           description: Vlan is the VLAN ID of the interface, or 0.
@@ -369,6 +400,17 @@ spec:
                             type: object
                           type: array
                           x-kubernetes-list-type: atomic
+                        summaryAddresses:
+                          description: |-
+                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
+                            order. A plus joins the two addresses of one interface.
+                          type: string
+                        summaryInterfaces:
+                          description: |-
+                            SummaryInterfaces lists this interface and all later ones, for kubectl
+                            get. Only the second interface has it, and only if they have several
+                            addresses together. Holdfast never reads it.
+                          type: string
                         vlan:
                           default: 0
                           description: Vlan is the VLAN ID of the interface, or 0.

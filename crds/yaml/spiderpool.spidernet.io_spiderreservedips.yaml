@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderReservedIP
     listKind: SpiderReservedIPList
     plural: spiderreservedips
@@ -22,6 +23,10 @@ spec:
     - description: The IP version, 4 or 6.
       jsonPath: .spec.ipVersion
       name: VERSION
+      type: string
+    - description: The reserved addresses.
+      jsonPath: .spec.ips
+      name: IPS
       type: string
     name: v2beta1
     schema:

@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderCoordinator
     listKind: SpiderCoordinatorList
     plural: spidercoordinators

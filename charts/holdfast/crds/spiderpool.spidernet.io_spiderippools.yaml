@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderIPPool
     listKind: SpiderIPPoolList
     plural: spiderippools
@@ -72,6 +73,16 @@ spec:
     - description: The namespace of the application the pool was made for.
       jsonPath: .spec.podAffinity.matchLabels['ipam\.spidernet\.io/app\-namespace']
       name: APP-NAMESPACE
+      priority: 10
+      type: string
+    - description: The gateway.
+      jsonPath: .spec.gateway
+      name: GATEWAY
+      priority: 10
+      type: string
+    - description: The addresses, before any are excluded.
+      jsonPath: .spec.ips
+      name: IPS
       priority: 10
       type: string
     name: v2beta1

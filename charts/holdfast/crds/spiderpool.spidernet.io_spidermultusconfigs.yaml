@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderMultusConfig
     listKind: SpiderMultusConfigList
     plural: spidermultusconfigs
@@ -18,7 +19,41 @@ spec:
     singular: spidermultusconfig
   scope: Namespaced
   versions:
-  - name: v2beta1
+  - additionalPrinterColumns:
+    - description: The main plugin.
+      jsonPath: .spec.cniType
+      name: TYPE
+      type: string
+    - description: The nodes' interfaces, bridge or device resource.
+      jsonPath: .spec.*['master','bridge','name','resourceName']
+      name: MASTER
+      type: string
+    - description: The VLAN.
+      jsonPath: .spec.*['vlanID','vlan']
+      name: VLAN
+      type: integer
+    - description: The IPv4 pools of pods that name none.
+      jsonPath: .spec.*.ippools.ipv4
+      name: IPV4POOLS
+      type: string
+    - description: The IPv6 pools of pods that name none.
+      jsonPath: .spec.*.ippools.ipv6
+      name: IPV6POOLS
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: AGE
+      type: date
+    - description: The bond of several masters.
+      jsonPath: .spec.*.bond.name
+      name: BOND
+      priority: 10
+      type: string
+    - description: The MTU of the pods' interfaces, or 0 for that of the master.
+      jsonPath: .spec.*.mtu
+      name: MTU
+      priority: 10
+      type: integer
+    name: v2beta1
     schema:
       openAPIV3Schema:
         description: |-
@@ -1053,3 +1088,4 @@ spec:
         type: object
     served: true
     storage: true
+    subresources: {}

@@ -10,6 +10,7 @@ spec:
   names:
     categories:
     - spiderpool
+    - holdfast
     kind: SpiderSubnet
     listKind: SpiderSubnetList
     plural: spidersubnets
@@ -35,6 +36,16 @@ spec:
       jsonPath: .status.totalIPCount
       name: TOTAL-IP-COUNT
       type: integer
+    - description: The gateway.
+      jsonPath: .spec.gateway
+      name: GATEWAY
+      priority: 10
+      type: string
+    - description: The addresses, before any are excluded.
+      jsonPath: .spec.ips
+      name: IPS
+      priority: 10
+      type: string
     name: v2beta1
     schema:
       openAPIV3Schema:

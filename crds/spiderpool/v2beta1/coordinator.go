@@ -8,7 +8,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // The settings of a SpiderMultusConfig take precedence for its network.
 //
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:path=spidercoordinators,singular=spidercoordinator,scope=Cluster,shortName=scc,categories=spiderpool
+// +kubebuilder:resource:path=spidercoordinators,singular=spidercoordinator,scope=Cluster,shortName=scc,categories={spiderpool,holdfast}
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="PHASE",type=string,JSONPath=`.status.phase`,description="Synced, or NotReady while the networks are unknown."
 // +kubebuilder:printcolumn:name="PODS",type=string,JSONPath=`.status.overlayPodCIDR`,description="The networks of the cluster's pods."

@@ -10,7 +10,7 @@ const FieldEndpointNode = "status.current.node"
 // gets. Agents and controllers write it, and an administrator may create it with spec.requested.
 //
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:path=spiderendpoints,singular=spiderendpoint,scope=Namespaced,shortName=se,categories=spiderpool
+// +kubebuilder:resource:path=spiderendpoints,singular=spiderendpoint,scope=Namespaced,shortName=se,categories={spiderpool,holdfast}
 // +kubebuilder:selectablefield:JSONPath=`.status.current.node`
 // +kubebuilder:printcolumn:name="INTERFACE",type=string,JSONPath=`.status.current.ips[0].interface`,description="The first interface."
 // +kubebuilder:printcolumn:name="IPV4POOL",type=string,JSONPath=`.status.current.ips[0].ipv4Pool`,description="The pool of its IPv4 address."
@@ -20,6 +20,8 @@ const FieldEndpointNode = "status.current.node"
 // +kubebuilder:printcolumn:name="NODE",type=string,JSONPath=`.status.current.node`,description="The node of the pod."
 // +kubebuilder:printcolumn:name="OWNER",type=string,priority=1,JSONPath=`.status.ownerControllerName`,description="The owner of the pod."
 // +kubebuilder:printcolumn:name="RETAINED",type=date,priority=1,JSONPath=`.metadata.annotations.holdfast\.dev/retained-since`,description="For how long the addresses have been kept for a pod that the StatefulSet does not want."
+// +kubebuilder:printcolumn:name="OTHER-INTERFACES",type=string,JSONPath=`.status.current.ips[1]['summaryInterfaces','interface']`,description="The interfaces after the first."
+// +kubebuilder:printcolumn:name="OTHER-ADDRESSES",type=string,JSONPath=`.status.current.ips[1]['summaryAddresses','ipv4','ipv6']`,description="Their addresses, in the same order."
 type SpiderEndpoint struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -136,6 +138,15 @@ type EndpointInterface struct {
 	// Mac is the MAC address that was assigned to the interface.
 	// +optional
 	Mac string `json:"mac,omitempty"`
+	// SummaryInterfaces lists this interface and all later ones, for kubectl
+	// get. Only the second interface has it, and only if they have several
+	// addresses together. Holdfast never reads it.
+	// +optional
+	SummaryInterfaces string `json:"summaryInterfaces,omitempty"`
+	// SummaryAddresses lists the addresses of summaryInterfaces, in the same
+	// order. A plus joins the two addresses of one interface.
+	// +optional
+	SummaryAddresses string `json:"summaryAddresses,omitempty"`
 }
 
 // SpiderEndpointList is a list of endpoints.

@@ -49,7 +49,7 @@ const (
 // select the pods.
 //
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:path=spiderippools,singular=spiderippool,scope=Cluster,shortName=sp,categories=spiderpool
+// +kubebuilder:resource:path=spiderippools,singular=spiderippool,scope=Cluster,shortName=sp,categories={spiderpool,holdfast}
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="VERSION",type=string,JSONPath=`.spec.ipVersion`,description="The IP version, 4 or 6."
 // +kubebuilder:printcolumn:name="SUBNET",type=string,JSONPath=`.spec.subnet`,description="The subnet of the addresses."
@@ -63,6 +63,8 @@ const (
 // +kubebuilder:printcolumn:name="NodeName",type=string,JSONPath=`.spec.nodeName`,priority=10,description="The nodes on which pods may use the pool."
 // +kubebuilder:printcolumn:name="MultusName",type=string,JSONPath=`.spec.multusName`,priority=10,description="The networks that may use the pool."
 // +kubebuilder:printcolumn:name="APP-NAMESPACE",type=string,JSONPath=`.spec.podAffinity.matchLabels['ipam\.spidernet\.io/app\-namespace']`,priority=10,description="The namespace of the application the pool was made for."
+// +kubebuilder:printcolumn:name="GATEWAY",type=string,JSONPath=`.spec.gateway`,priority=10,description="The gateway."
+// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,priority=10,description="The addresses, before any are excluded."
 type SpiderIPPool struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

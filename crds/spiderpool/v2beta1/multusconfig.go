@@ -32,7 +32,15 @@ const (
 // NetworkAttachmentDefinition with the same namespace and name.
 //
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:path=spidermultusconfigs,singular=spidermultusconfig,scope=Namespaced,shortName=smc,categories=spiderpool
+// +kubebuilder:resource:path=spidermultusconfigs,singular=spidermultusconfig,scope=Namespaced,shortName=smc,categories={spiderpool,holdfast}
+// +kubebuilder:printcolumn:name="TYPE",type=string,JSONPath=`.spec.cniType`,description="The main plugin."
+// +kubebuilder:printcolumn:name="MASTER",type=string,JSONPath=`.spec.*['master','bridge','name','resourceName']`,description="The nodes' interfaces, bridge or device resource."
+// +kubebuilder:printcolumn:name="VLAN",type=integer,JSONPath=`.spec.*['vlanID','vlan']`,description="The VLAN."
+// +kubebuilder:printcolumn:name="IPV4POOLS",type=string,JSONPath=`.spec.*.ippools.ipv4`,description="The IPv4 pools of pods that name none."
+// +kubebuilder:printcolumn:name="IPV6POOLS",type=string,JSONPath=`.spec.*.ippools.ipv6`,description="The IPv6 pools of pods that name none."
+// +kubebuilder:printcolumn:name="AGE",type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name="BOND",type=string,JSONPath=`.spec.*.bond.name`,priority=10,description="The bond of several masters."
+// +kubebuilder:printcolumn:name="MTU",type=integer,JSONPath=`.spec.*.mtu`,priority=10,description="The MTU of the pods' interfaces, or 0 for that of the master."
 type SpiderMultusConfig struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

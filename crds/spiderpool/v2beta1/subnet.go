@@ -6,13 +6,15 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // gateway and routes, and an application that names it gets a pool of its own.
 //
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:path=spidersubnets,singular=spidersubnet,scope=Cluster,shortName=ss,categories=spiderpool
+// +kubebuilder:resource:path=spidersubnets,singular=spidersubnet,scope=Cluster,shortName=ss,categories={spiderpool,holdfast}
 // +kubebuilder:subresource:status
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="the name has more than 63 characters: choose a shorter one, because pools have it in a label"
 // +kubebuilder:printcolumn:name="VERSION",type=string,JSONPath=`.spec.ipVersion`,description="The IP version, 4 or 6."
 // +kubebuilder:printcolumn:name="SUBNET",type=string,JSONPath=`.spec.subnet`,description="The network of the addresses."
 // +kubebuilder:printcolumn:name="ALLOCATED-IP-COUNT",type=integer,JSONPath=`.status.allocatedIPCount`,description="Number of addresses that pools have."
 // +kubebuilder:printcolumn:name="TOTAL-IP-COUNT",type=integer,JSONPath=`.status.totalIPCount`,description="Number of addresses in the subnet."
+// +kubebuilder:printcolumn:name="GATEWAY",type=string,JSONPath=`.spec.gateway`,priority=10,description="The gateway."
+// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,priority=10,description="The addresses, before any are excluded."
 type SpiderSubnet struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -39,7 +40,26 @@ func encodeEndpointStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 			return status, fmt.Errorf("interface %s: %w", a.Interface, err)
 		}
 	}
+	summarizeLaterInterfaces(status.Current.IPs)
 	return status, nil
+}
+
+// summarizeLaterInterfaces writes the columns of kubectl get that follow the first interface, because a column
+// cannot join the items of a list. A single further address needs no summary. The texts are inside the list: a
+// program that does not know them replaces the whole list, and so never leaves outdated ones.
+func summarizeLaterInterfaces(interfaces []v2beta1.EndpointInterface) {
+	if len(interfaces) < 2 {
+		return
+	}
+	second := &interfaces[1]
+	if isDualStack := second.IPv4 != "" && second.IPv6 != ""; len(interfaces) == 2 && !isDualStack {
+		return
+	}
+	var names, addresses []string
+	for _, ifc := range interfaces[1:] {
+		names, addresses = append(names, ifc.Interface), append(addresses, strings.Trim(ifc.IPv4+"+"+ifc.IPv6, "+"))
+	}
+	second.SummaryInterfaces, second.SummaryAddresses = strings.Join(names, ","), strings.Join(addresses, ",")
 }
 
 func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) error {
