@@ -90,7 +90,11 @@ func (h *Handler) networkPoolWarnings(ctx context.Context, smc *v2beta1.SpiderMu
 		return h.configPoolWarnings(ctx, "spec.customCNI", smc.Spec.CustomCNI)
 	}
 	block, pools := poolsOfNetwork(&smc.Spec)
-	if pools == nil || smc.Spec.DisableIPAM {
+	hasIPAM := !smc.Spec.DisableIPAM
+	if ipam := smc.Spec.IPAM; ipam != nil && ipam.Enabled != nil {
+		hasIPAM = *ipam.Enabled
+	}
+	if pools == nil || !hasIPAM {
 		return nil
 	}
 	return h.missingPoolWarnings(ctx, "spec."+block+".ippools.ipv%d", pools.IPv4, pools.IPv6)

@@ -80,6 +80,7 @@ func TestMissingPoolAndUnknownHostnameAreWarnings(t *testing.T) {
 			{networks, `cniType: ib-sriov, ibsriov: {resourceName: a/b, ippools: {ipv6: [six]}}`, "spec.ibsriov.ippools.ipv6 names six,", 0},
 			{networks, `cniType: ipvlan, ipvlan: {master: [eth0], ippools: {ipv4: ["l*", "x*"]}}`, "spec.ipvlan.ippools.ipv4 names x*,", 1},
 			{networks, `cniType: macvlan, disableIPAM: true, macvlan: {master: [eth0], ippools: {ipv4: [lna]}}`, "", 0},
+			{networks, `cniType: macvlan, ipam: {enabled: false}, macvlan: {master: [eth0], ippools: {ipv4: [lna]}}`, "", 0},
 			{networks, `cniType: custom, customCNI: ` + byHand, "default_ipv4_ippool in spec.customCNI names lna,", 0},
 			{definitions, `config: ` + byHand, "default_ipv4_ippool in spec.config names lna,", 0},
 			{definitions, `config: ` + strings.Replace(byHand, "spiderpool", "host-local", 1), "", 0},
