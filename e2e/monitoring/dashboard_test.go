@@ -35,11 +35,13 @@ func TestDashboardShowsAgentAndController(t *testing.T) {
 	n.run(t, agent.RoleCluster, n.http[1])
 	n.daemonPods(t)
 	server := startPrometheus(t, path, n.http[0], n.http[1], failingKubelet(t))
+	// The alerts share these programs, because only the first ones of a process get the metrics of work queues.
+	t.Run("AlertsNameNodeAndPool", func(t *testing.T) { n.alertsNameNodeAndPool(t, server) })
+	n.refuse(t, "static", "holdfast.dev/addresses", `{"eth0": ["10.9.9.9"]}`)
 	queries, started := queries(t), 0
 	var shown []string
 	await(t, "each query has data", func() error {
 		n.churn(t, fmt.Sprintf("pod-%d", started)) // a rate of nothing is no number
-		n.refuse(t, fmt.Sprintf("refused-%d", started), "holdfast.dev/addresses", `{"eth0": ["10.9.9.9"]}`)
 		started++
 		var without []string
 		shown = nil
@@ -86,6 +88,9 @@ func newNode(t *testing.T) *node {
 	}
 	spec := v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.1.0-10.6.3.255"}, Default: true}
 	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "wide", spec); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "empty", v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16"}); err != nil {
 		t.Fatal(err)
 	}
 	subnet := &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: spec.IPs}}

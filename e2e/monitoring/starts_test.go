@@ -14,25 +14,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// TestAlertsNameNodeAndPoolOfRealPrograms asks a Prometheus for the alerts' expressions, without their delays.
-func TestAlertsNameNodeAndPoolOfRealPrograms(t *testing.T) {
-	t.Parallel()
-	path := apitest.Program(t, "prometheus")
-	n := newNode(t)
-	empty := v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16"}
-	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "empty", empty); err != nil {
-		t.Fatal(err)
-	}
-	n.run(t, agent.RoleNode, n.http[0])
-	n.run(t, agent.RoleCluster, n.http[1])
-	n.daemonPods(t)
-	server := startPrometheus(t, path, n.http[0], n.http[1])
+// alertsNameNodeAndPool asks a Prometheus for the alerts' expressions, without their delays.
+func (n *node) alertsNameNodeAndPool(t *testing.T, server string) {
 	n.refuse(t, "waits", "ipam.spidernet.io/ippool", `{"ipv4": ["empty"]}`)
 	retry := n.refuse(t, "misspelt", "ipam.spidernet.io/ippool", `{"ipv4": ["late"]}`)
 	expressions := alertExpressions(t)
