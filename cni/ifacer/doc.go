@@ -32,5 +32,5 @@
 // The plugin runs for every pod. It lists the node's interfaces once, while it
 // holds a lock, and usually has nothing to do.
 //
-// The files config.go, options.go and effect.go compile on every system, because the kubectl plugin validates networks.
+// The files config.go, options.go and effect.go also compile for macOS, because the kubectl plugin validates networks.
 package ifacer

@@ -80,7 +80,7 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 			case u.GetDeletionTimestamp() != nil:
 				notes = append(notes, fmt.Sprintf("%s %s is left out, because it is being deleted", u.GetKind(), u.GetName()))
 			case isFromChart(u):
-				notes = append(notes, fmt.Sprintf("%s %s belongs to Holdfast's chart, and is only a comment: install the new cluster with the same values", u.GetKind(), u.GetName()))
+				notes = append(notes, fmt.Sprintf("%s %s belongs to Holdfast's chart, and is only a comment: give the new cluster the same values once it has this export", u.GetKind(), u.GetName()))
 				if advice := adviseRepeatingEdits(u); advice != "" {
 					notes = append(notes, advice)
 					text.WriteString("# " + advice + "\n")
@@ -117,7 +117,7 @@ func adviseRepeatingEdits(u *unstructured.Unstructured) string {
 	if u.GetNamespace() != "" {
 		object += " -n " + u.GetNamespace()
 	}
-	return fmt.Sprintf("%s %s has edits that are in no value. Repeat them before you apply the export: kubectl patch %s --type merge -p '%s'",
+	return fmt.Sprintf("%s %s has edits that are in no value. Repeat them in the new cluster before its pods start: kubectl patch %s --type merge -p '%s'",
 		u.GetKind(), u.GetName(), object, &quoted)
 }
 
