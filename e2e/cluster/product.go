@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,37 +64,50 @@ func (c *Cluster) RenewCRDs(ctx context.Context) error {
 	return err
 }
 
-// RestartOutdated waits for agents and controllers. It restarts them if one runs an older
-// image than its node has now under the same name, because helm does not see
-// the difference.
+// RestartOutdated waits for agents and controllers. It restarts each DaemonSet of the product of which a
+// pod runs an older image than its node has now under the same name, because helm does not see the difference.
 func (c *Cluster) RestartOutdated(ctx context.Context) error {
 	if err := c.AwaitAgents(ctx); err != nil {
 		return err
 	}
-	pods, err := c.Agents(ctx)
+	pods, err := c.Pods(ctx, Namespace, "app.kubernetes.io/name=holdfast,app.kubernetes.io/component in (agent,controller,multus)")
 	if err != nil {
 		return err
 	}
-	more, err := c.Controllers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, pod := range append(pods, more...) {
+	var outdated []string
+	for _, pod := range pods {
+		set := "daemonset/" + strings.TrimSuffix(pod.GenerateName, "-")
+		if !Ready(&pod) || slices.Contains(outdated, set) {
+			continue
+		}
 		current, err := c.current(ctx, &pod)
 		if err != nil {
 			return err
 		}
 		if !current {
-			return c.RestartAgents(ctx)
+			outdated = append(outdated, set)
 		}
 	}
-	return nil
+	if len(outdated) == 0 {
+		return nil
+	}
+	if _, err := c.Kubectl(ctx, "", append([]string{"--namespace", Namespace, "rollout", "restart"}, outdated...)...); err != nil {
+		return err
+	}
+	for _, set := range outdated {
+		if _, err := c.Kubectl(ctx, "", "--namespace", Namespace, "rollout", "status", set, "--timeout", "3m"); err != nil {
+			return err
+		}
+	}
+	return c.AwaitAgents(ctx)
 }
 
+// current looks at a pod's first container by name, which has Holdfast's image. The runtime names that image by
+// its ID or by one of its digests.
 func (c *Cluster) current(ctx context.Context, pod *corev1.Pod) (bool, error) {
 	for _, s := range pod.Status.ContainerStatuses {
-		id, err := c.OnNode(ctx, pod.Spec.NodeName, "crictl inspecti -o json "+s.Image+" | jq -r .status.id")
-		return strings.TrimSpace(id) == s.ImageID, err
+		names, err := c.OnNode(ctx, pod.Spec.NodeName, "crictl inspecti -o json "+s.Image+" | jq -r '.status | .id, .repoDigests[]'")
+		return slices.Contains(strings.Fields(names), s.ImageID), err
 	}
 	return false, fmt.Errorf("pod %s has no container", pod.Name)
 }
