@@ -76,7 +76,7 @@ func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
 		{"thick Multus", thick, "multus", "holdfast-multus", "multus.image.tag", programs + "multus-daemon", "the container daemon does not listen", true},
 	} {
 		t.Run(bad.name, func(t *testing.T) {
-			installed(t, "--set", usualShare+","+bad.kind)
+			installed(t, "--set", bad.kind)
 			s := begin(t, fmt.Sprint("bad-", i))
 			pool := s.pool("p", "10.6.24.1-10.6.24.60")
 			s.statefulSet("db", 3, template("db", pool, spread))
@@ -85,7 +85,7 @@ func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
 			old := s.podsOf(bad.component)
 
 			_, err := s.cluster.Helm(s.ctx, "upgrade", cluster.Release, "charts/holdfast", "--namespace", cluster.Namespace, "--reset-then-reuse-values",
-				"--set", bad.value+"=hang", "--timeout=75s")
+				"--set", usualShare+","+bad.value+"=hang", "--timeout=75s")
 			if err == nil {
 				t.Error("the upgrade succeeds")
 			}
