@@ -27,7 +27,7 @@ func ChangeSettings() ([]string, error) { return install.CorrectNodeSysctls() }
 
 // Deprecated: Definitions is internal to Holdfast.
 func Definitions(ctx context.Context, api *rest.Config) (later []string, err error) {
-	return install.ApplyCRDs(ctx, api)
+	return install.ApplyCRDs(ctx, api, nil)
 }
 
 // Deprecated: KeepMultus is internal to Holdfast.

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
 )
 
 func installCRDsCommand() *cli.Command {
@@ -18,6 +19,7 @@ func installCRDsCommand() *cli.Command {
 			"The chart runs this before each installation and upgrade.",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "`time` for which failed attempts are repeated"},
+			&cli.BoolFlag{Name: "refuse-losses", EnvVars: []string{"HOLDFAST_REFUSE_LOSSES"}, Usage: "change nothing if a stored object would lose a field"},
 			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},
 			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
 		},
@@ -32,7 +34,11 @@ func runInstallCRDs(c *cli.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	later, err := install.ApplyCRDs(ctx, api)
+	var mayReplace func([]byte) error
+	if c.Bool("refuse-losses") {
+		mayReplace = func(installed []byte) error { return takeover.CheckReplacement(ctx, api, installed) }
+	}
+	later, err := install.ApplyCRDs(ctx, api, mayReplace)
 	if err != nil {
 		return err
 	}

@@ -170,3 +170,31 @@ func resourceVersion(object string) string {
 	version, _, _ := strings.Cut(remainder, `"`)
 	return version
 }
+
+func TestInstallationChangesNoDefinitionWhileAnObjectWouldLoseAField(t *testing.T) {
+	d := newDefinitions(t)
+	const name, objects = "spiderreservedips.spiderpool.spidernet.io", "/apis/spiderpool.spidernet.io/v2beta1/spiderreservedips"
+	d.remove(t, name)
+	d.apply(t, name, []byte(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: `+name+`}, spec: {
+  group: spiderpool.spidernet.io, scope: Cluster, names: {kind: SpiderReservedIP, plural: spiderreservedips},
+  versions: [{name: v2beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {
+    ips: {type: array, items: {type: string}}, ticket: {type: string}, mode: {type: string, default: strict}}}}}}}]}}`))
+	apitest.Eventually(t, func() string {
+		const object = `{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderReservedIP", "metadata": {"name": "printer"}, "spec": {"ips": ["10.6.0.9"], "ticket": "N-17"}}`
+		if err := d.Post().AbsPath(objects).SetHeader("Content-Type", "application/json").Body([]byte(object)).Do(t.Context()).Error(); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	const want = "SpiderReservedIP printer would lose its field spec.ticket. No CRD was changed"
+	err := newApp().RunContext(t.Context(), []string{"holdfast", "install-crds", "--refuse-losses", "--kubeconfig", d.kubeconfig})
+	if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(d.get(t, name), "ticket") {
+		t.Fatalf("the error is %v, want %q", err, want)
+	}
+	if err := d.Patch(apitypes.MergePatchType).AbsPath(objects, "printer").Body([]byte(`{"spec": {"ticket": null}}`)).Do(t.Context()).Error(); err != nil {
+		t.Fatal(err)
+	}
+	if code, out := run(t, "install-crds", "--refuse-losses", "--kubeconfig", d.kubeconfig); code != 0 || strings.Contains(d.get(t, name), "ticket") {
+		t.Errorf("with only a default to lose: exit code %d, %q", code, out)
+	}
+}

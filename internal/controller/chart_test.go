@@ -205,7 +205,7 @@ func (c *chart) definitions(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl patch crd ipblocks.holdfast.dev --type json -p '[{"op": "remove", "path": "/spec/names/shortNames"}]'
 		kubectl delete crd spiderreservedips.spiderpool.spidernet.io`)
-	if later, err := install.ApplyCRDs(t.Context(), apitest.As(t, c.apiConfig, "holdfast-install-crds")); err != nil || len(later) > 0 {
+	if later, err := install.ApplyCRDs(t.Context(), apitest.As(t, c.apiConfig, "holdfast-install-crds"), nil); err != nil || len(later) > 0 {
 		t.Fatalf("%v, and %q are of a later release", err, later)
 	}
 	c.run(t, `kubectl get crd ipblocks.holdfast.dev -o 'jsonpath={.spec.names.shortNames}' | grep .

@@ -10,7 +10,7 @@ An installation has no job there, nor for tools such as Argo CD, which apply the
 {{- $nodes := include "holdfast.trustedNodes" . }}
 {{- $hasNodes := and (lookup "v1" "Namespace" "" "kube-system") (ne $nodes "none") }}
 {{- if or .Release.IsUpgrade $hasNodes }}
-{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "install-crds" "command" "install-crds") }}
+{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "install-crds" "env" (dict "HOLDFAST_COMMAND" "install-crds" "HOLDFAST_REFUSE_LOSSES" .Release.IsInstall)) }}
 {{- $name := "holdfast-install-crds" }}
 {{- $meta := dict "labels" (include "holdfast.labels" . | fromYaml) }}
 {{- if ne $nodes "none" }}
@@ -40,6 +40,12 @@ rules:
       - spiderreservedips.spiderpool.spidernet.io
       - spidersubnets.spiderpool.spidernet.io
     verbs: [get, create, patch]
+  {{- if .Release.IsInstall }}
+  # Spiderpool's definitions stay if one of its objects would lose a field.
+  - apiGroups: [holdfast.dev, spiderpool.spidernet.io]
+    resources: [ipblocks, spidercoordinators, spiderendpoints, spiderippools, spidermultusconfigs, spiderreservedips, spidersubnets]
+    verbs: [list]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

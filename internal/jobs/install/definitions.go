@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,8 +18,9 @@ import (
 
 // ApplyCRDs creates or updates the CustomResourceDefinitions (CRDs) of this Holdfast release. An installed
 // CRD of a later release stays unchanged, because its objects may have more fields. newerCRDs names such
-// CRDs. Failed requests are retried until ctx ends.
-func ApplyCRDs(ctx context.Context, api *rest.Config) (newerCRDs []string, err error) {
+// CRDs. Failed requests are retried until ctx ends. If mayReplace is not nil, it gets each installed CRD that is to be
+// replaced, as JSON. Its error ends ApplyCRDs before any CRD has changed.
+func ApplyCRDs(ctx context.Context, api *rest.Config, mayReplace func(installed []byte) error) (newerCRDs []string, err error) {
 	client, err := cluster.New(cluster.NewRESTConfig(api, "holdfast-install-crds"), nil)
 	if err != nil {
 		return nil, err
@@ -26,21 +29,35 @@ func ApplyCRDs(ctx context.Context, api *rest.Config) (newerCRDs []string, err e
 	if err != nil {
 		return nil, err
 	}
+	wanted := map[string][]byte{}
 	for _, file := range files {
 		text, err := fs.ReadFile(crds.YAML(), file)
 		if err != nil {
 			return nil, err
 		}
-		name, applied := crdNameFromFile(file), false
+		name := crdNameFromFile(file)
+		var installed []byte
+		var isNewer bool
 		err = retryUntilSuccess(ctx, func() (failed error) {
-			applied, failed = applyCRDUnlessNewer(ctx, client.Kube().REST(), name, text)
+			installed, isNewer, failed = readCRD(ctx, client.Kube().REST(), name, text)
 			return failed
 		})
-		if err != nil {
-			return nil, fmt.Errorf("apply CustomResourceDefinition %s: %w", name, err)
-		}
-		if !applied {
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("read CustomResourceDefinition %s: %w", name, err)
+		case isNewer:
 			newerCRDs = append(newerCRDs, name)
+			continue
+		case installed != nil && mayReplace != nil:
+			if err := mayReplace(installed); err != nil {
+				return nil, err
+			}
+		}
+		wanted[name] = text
+	}
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if err := retryUntilSuccess(ctx, func() error { return ownership.ApplyCRD(ctx, client.Kube().REST(), name, wanted[name]) }); err != nil {
+			return nil, fmt.Errorf("apply CustomResourceDefinition %s: %w", name, err)
 		}
 	}
 	return newerCRDs, nil
@@ -52,18 +69,15 @@ func crdNameFromFile(file string) string {
 	return plural + "." + group
 }
 
-// applyCRDUnlessNewer applies a CustomResourceDefinition, unless the installed CRD has all its fields and more,
+// readCRD returns an installed CustomResourceDefinition, or nil. isNewer is set if it has all fields of text and more,
 // as the CRD of a later release does.
-func applyCRDUnlessNewer(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
-	stored, err := api.Get().AbsPath(ownership.CRDPath, name).SetHeader("Accept", "application/json").DoRaw(ctx)
-	switch {
-	case err == nil:
-		if later, err := isStrictSchemaSuperset(stored, text); err != nil || later {
-			return false, err
-		}
-	case !apierrors.IsNotFound(err):
-		return false, err
+func readCRD(ctx context.Context, api rest.Interface, name string, text []byte) (installed []byte, isNewer bool, err error) {
+	installed, err = api.Get().AbsPath(ownership.CRDPath, name).SetHeader("Accept", "application/json").DoRaw(ctx)
+	if apierrors.IsNotFound(err) {
+		return nil, false, nil
 	}
-	err = ownership.ApplyCRD(ctx, api, name, text)
-	return err == nil, err
+	if err == nil {
+		isNewer, err = isStrictSchemaSuperset(installed, text)
+	}
+	return installed, isNewer, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -14,6 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	apijson "k8s.io/apimachinery/pkg/util/json"
+	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
@@ -97,6 +100,38 @@ func (r *clusterReader) compareWithSchema(resource schema.GroupVersionResource, 
 			r.cluster.mismatches = append(r.cluster.mismatches, storedMismatch{m, name, o.GetKind(), describeObject(o.GetKind(), o)})
 		}
 	}
+}
+
+// CheckReplacement returns an error if the stored objects of an installed CRD would lose a field by Holdfast's CRD of
+// the same name. definition is the installed one as JSON. No object is kept in memory.
+func CheckReplacement(ctx context.Context, config *rest.Config, definition []byte) error {
+	r, err := newClusterReader(config)
+	if err != nil {
+		return err
+	}
+	var installed crd
+	// This package decodes numbers into the same Go types as the dynamic client does.
+	if err := apijson.Unmarshal(definition, &installed); err != nil {
+		return err
+	}
+	r.readDefinition(ctx, &installed)
+	c, shipped := r.cluster, r.cluster.shipped[installed.Name]
+	if !reflect.DeepEqual(r.installedSchemas[installed.Name], shipped.version.Schema.Root) {
+		forEachObject(ctx, r, schema.ParseGroupResource(installed.Name).WithVersion(shipped.version.Name), func(*metav1.PartialObjectMetadata) {
+			c.mismatches = slices.DeleteFunc(c.mismatches, func(m storedMismatch) bool { return !m.isLoss() })
+			c.mismatches = c.mismatches[:min(1, len(c.mismatches))]
+		})
+	}
+	const advice = "No CRD was changed. Run helm uninstall, then kubectl holdfast takeover, which names all that would be lost"
+	switch {
+	case len(c.Unread) > 0:
+		return errors.New(c.Unread[0])
+	case len(c.otherVersions) > 0:
+		return fmt.Errorf("%s has another API version than Holdfast's. %s", c.otherVersions[0].Object, advice)
+	case len(c.mismatches) > 0:
+		return fmt.Errorf("%s would lose its field %s. %s", c.mismatches[0].object, c.mismatches[0].path, advice)
+	}
+	return nil
 }
 
 // reviewLosses returns the findings about all that is stored and that Holdfast lacks.

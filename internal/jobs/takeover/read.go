@@ -126,6 +126,18 @@ type clusterReader struct {
 	installedSchemas map[string]fieldSchema
 }
 
+func newClusterReader(config *rest.Config) (*clusterReader, error) {
+	client, err := dynamic.NewForConfig(config)
+	if err != nil {
+		return nil, err
+	}
+	shipped, err := shippedCRDs()
+	return &clusterReader{
+		client: client, resourceOfKind: map[schema.GroupKind]string{}, installedSchemas: map[string]fieldSchema{},
+		cluster: &ClusterSnapshot{Definitions: map[string]map[string]any{}, ReadAt: time.Now(), shipped: shipped},
+	}, err
+}
+
 // ReadCluster reads the cluster that config connects to. It returns an error only if the API server does not
 // answer at all. Other failures are listed in the result's field Unread.
 func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, error) {
@@ -141,21 +153,13 @@ func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, er
 	if err != nil {
 		return nil, fmt.Errorf("ask the API server at %s for its version: %w", config.Host, err)
 	}
-	client, err := dynamic.NewForConfig(config)
+	r, err := newClusterReader(config)
 	if err != nil {
 		return nil, err
 	}
-	settings, err := ReadSubnetSettings(nil)
-	if err != nil {
+	r.cluster.Version = version.GitVersion
+	if r.cluster.Settings, err = ReadSubnetSettings(nil); err != nil {
 		return nil, err
-	}
-	shipped, err := shippedCRDs()
-	if err != nil {
-		return nil, err
-	}
-	r := clusterReader{
-		client: client, resourceOfKind: map[schema.GroupKind]string{}, installedSchemas: map[string]fieldSchema{},
-		cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}, Settings: settings, ReadAt: time.Now(), shipped: shipped},
 	}
 	r.readCustomResources(ctx)
 	r.readWorkloads(ctx)
