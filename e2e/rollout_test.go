@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ internal/jobs/install/
-//scenario:takes 8m
+//scenario:takes 13m
 
 package e2e
 

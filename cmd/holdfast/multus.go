@@ -23,7 +23,7 @@ func multusConfigCommand() *cli.Command {
 			&cli.BoolFlag{Name: "keep", EnvVars: []string{"HOLDFAST_KEEP_MULTUS"}, Usage: "leave the configuration on the node when Multus is uninstalled"},
 			&cli.StringFlag{Name: "plugin", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN"}, Usage: "`path` at which the entry point leaves Multus' plugin, which is tried and then installed"},
 			&cli.StringFlag{Name: "daemon-socket-dir", EnvVars: []string{"HOLDFAST_MULTUS_SOCKET_DIR"}, Usage: "`directory` of the socket of the thick plugin's daemon"},
-			&cli.StringSliceFlag{Name: "daemon-plugin-dir", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN_DIRS"}, Usage: "`directory` in which the daemon looks for plugins"},
+			&cli.StringFlag{Name: "daemon-plugin-dirs", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN_DIRS"}, Usage: "`directories` in which the daemon looks for plugins, separated by commas"},
 			&cli.StringFlag{Name: "cache-dir", EnvVars: []string{"HOLDFAST_MULTUS_CACHE_DIR"}, Usage: "`directory` of Multus' records of sandboxes, to repeat the DELs that the thick plugin has dropped"},
 			&cli.StringFlag{Name: "netns-dir", EnvVars: []string{"HOLDFAST_NETNS_DIR"}, Usage: "`directory` of the sandboxes' network namespaces"},
 			&cli.StringFlag{Name: "state", EnvVars: []string{multusStateVariable}, Usage: "`path` of the file that multus-ready reads"},
@@ -82,9 +82,9 @@ func multusOptions(c *cli.Context) (install.MultusOptions, error) {
 	return install.MultusOptions{
 		API: api, From: c.String("from"), BinDir: c.String("bin-dir"), ConfDir: c.String("conf-dir"), Kubeconfig: c.String("kubeconfig"),
 		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"),
-		Node: c.String("node"), Keep: c.Bool("keep"), NodeBinDir: c.String("mesh-bin-dir"), Plugin: c.String("plugin"), State: c.String("state"),
+		Node: c.String("node"), Keep: c.Bool("keep"), MeshBinDir: c.String("mesh-bin-dir"), Plugin: c.String("plugin"), State: c.String("state"),
 		Daemon: install.MultusDaemon{
-			SocketDir: c.String("daemon-socket-dir"), PluginDirs: c.StringSlice("daemon-plugin-dir"), CacheDir: c.String("cache-dir"), NetnsDir: c.String("netns-dir"),
+			SocketDir: c.String("daemon-socket-dir"), PluginDirs: c.String("daemon-plugin-dirs"), CacheDir: c.String("cache-dir"), NetnsDir: c.String("netns-dir"),
 		},
 		Log: slog.New(slog.NewJSONHandler(c.App.ErrWriter, nil)),
 	}, nil

@@ -109,7 +109,7 @@ func (n *meshNode) startHoldfast() {
 		return
 	}
 	n.installCNI("")
-	o := MultusOptions{From: tempDirInMemory(n.t), ConfDir: n.confDir, NodeBinDir: n.binDir, Log: slog.New(slog.NewTextHandler(&n.log, nil))}
+	o := MultusOptions{From: tempDirInMemory(n.t), ConfDir: n.confDir, MeshBinDir: n.binDir, Log: slog.New(slog.NewTextHandler(&n.log, nil))}
 	n.entryPoint = &entryPoint{autoconfigDir: n.confDir, outDir: o.From}
 	switch n.holdfast {
 	case "ours":

@@ -62,9 +62,9 @@ type MultusOptions struct {
 	// own configuration list. The plugins portmap and bandwidth are then added to that list if BinDir
 	// contains them.
 	BinDir string
-	// NodeBinDir is the node's directory of CNI plugins, too, and gets Multus' plugin. A service mesh counts as
-	// uninstalled if its plugin is not there. If NodeBinDir is empty, only the node's configurations show that.
-	NodeBinDir string
+	// MeshBinDir is the node's directory of CNI plugins, too, and gets Multus' plugin. A service mesh counts as
+	// uninstalled if its plugin is not there. If MeshBinDir is empty, only the node's configurations show that.
+	MeshBinDir string
 	// Plugin is the path at which the entry point leaves Multus' plugin. If it is empty, the entry point installs
 	// the plugin itself, and nothing is tried.
 	Plugin string
@@ -139,7 +139,7 @@ type multusFileKeeper struct {
 }
 
 func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
-	k := multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.NodeBinDir, o.BinDir == ""), owner: multusOwnerCheck{MultusOptions: o}}
+	k := multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == ""), owner: multusOwnerCheck{MultusOptions: o}}
 	if o.Plugin != "" {
 		k.plugin = &multusPlugin{MultusOptions: o}
 	}

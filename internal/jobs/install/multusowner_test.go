@@ -29,7 +29,7 @@ func (n *node) installOtherThinMultus(t *testing.T, account string) map[string]s
 		n.Kubeconfig: fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "c", "contexts": [{"name": "c", "context": {"user": "u"}}],
 			"users": [{"name": "u", "user": {"token": %q}}]}`, token.Status.Token),
 		filepath.Join(n.ConfDir, "00-multus.conf"): fmt.Sprintf(`{"name": "n", "type": "multus", "cniConf": "/host/etc/cni/multus/net.d", "kubeconfig": %q}`, n.Kubeconfig),
-		filepath.Join(n.NodeBinDir, "multus"):      "another's",
+		filepath.Join(n.MeshBinDir, "multus"):      "another's",
 	}
 	for path, content := range files {
 		write(t, path, content)

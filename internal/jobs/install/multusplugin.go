@@ -37,9 +37,8 @@ const (
 
 // MultusDaemon says where this container sees what the daemon of the thick plugin uses.
 type MultusDaemon struct {
-	// SocketDir has the daemon's socket, and PluginDirs have the plugins that the daemon finds.
-	SocketDir  string
-	PluginDirs []string
+	// SocketDir has the daemon's socket, and PluginDirs have the plugins that the daemon finds. Commas separate them.
+	SocketDir, PluginDirs string
 	// CacheDir has Multus' records of sandboxes. NetnsDir has their network namespaces, at its path on the node.
 	CacheDir, NetnsDir string
 }
@@ -146,7 +145,7 @@ func (p *multusPlugin) tryDaemon(ctx context.Context, request map[string]any, de
 		return errors.New("the container daemon does not listen. On a node without shared mounts it cannot start: set multus.multusCNI.type=thin")
 	}
 	for _, name := range defaultPlugins {
-		if !slices.ContainsFunc(p.Daemon.PluginDirs, func(dir string) bool { return newPluginInstalledCheck(dir)(name) }) {
+		if !slices.ContainsFunc(strings.Split(p.Daemon.PluginDirs, ","), func(dir string) bool { return newPluginInstalledCheck(dir)(name) }) {
 			return fmt.Errorf("the daemon does not find the plugin %s of the default network. "+
 				"Add its directory to multus.multusCNI.daemon.pluginHostPaths, or set multus.multusCNI.type=thin", name)
 		}
@@ -172,7 +171,7 @@ func (p *multusPlugin) call(ctx context.Context, request map[string]any, args in
 	}
 	ctx, cancel := context.WithTimeout(ctx, multusCallTimeout)
 	defer cancel()
-	args.Path = p.NodeBinDir
+	args.Path = p.MeshBinDir
 	err = invoke.ExecPluginWithoutResult(ctx, p.Plugin, stdin, &args, &invoke.DefaultExec{RawExec: &invoke.RawExec{}})
 	switch {
 	case err == nil:
@@ -199,7 +198,7 @@ func (p *multusPlugin) install() error {
 			return err
 		}
 	}
-	path := filepath.Join(p.NodeBinDir, "multus")
+	path := filepath.Join(p.MeshBinDir, "multus")
 	if _, err := os.Lstat(path); p.isInstalled.Load() && !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

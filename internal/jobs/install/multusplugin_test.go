@@ -24,20 +24,20 @@ func newStagedNode(t *testing.T) *node {
 	t.Helper()
 	plugin := apitest.Program(t, "multus")
 	n := newNode(t)
-	n.Plugin, n.NodeBinDir = plugin, t.TempDir()
+	n.Plugin, n.MeshBinDir = plugin, t.TempDir()
 	n.multusFileKeeper = newMultusFileKeeper(n.MultusOptions)
 	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "multus-cni-network", "plugins": [
 		{"type": "multus", "kubeconfig": %q, "cniConf": %q, "binDir": %q, "cniDir": %q, "capabilities": {"portMappings": true}, "delegates": [
 			{"cniVersion": "1.0.0", "name": "own", "plugins": [{"type": "own", "capabilities": {"portMappings": true}}]}]}]}`,
-		n.Kubeconfig, n.ConfDir, n.NodeBinDir, n.cacheDir()))
-	writeScript(t, filepath.Join(n.NodeBinDir, "own"), `echo "$CNI_COMMAND $CNI_CONTAINERID $(grep -o 8080)" >>"$0.calls"
+		n.Kubeconfig, n.ConfDir, n.MeshBinDir, n.cacheDir()))
+	writeScript(t, filepath.Join(n.MeshBinDir, "own"), `echo "$CNI_COMMAND $CNI_CONTAINERID $(grep -o 8080)" >>"$0.calls"
 echo '{"cniVersion": "1.0.0", "ips": [{"address": "10.244.0.2/24"}]}'`)
 	return n
 }
 
-func (n *node) cacheDir() string { return filepath.Join(n.NodeBinDir, "cache") }
+func (n *node) cacheDir() string { return filepath.Join(n.MeshBinDir, "cache") }
 
-func (n *node) calls() string { return filepath.Join(n.NodeBinDir, "own.calls") }
+func (n *node) calls() string { return filepath.Join(n.MeshBinDir, "own.calls") }
 
 func writeScript(t *testing.T, path, script string) {
 	t.Helper()
@@ -65,7 +65,7 @@ func untilAnswered(call func() error) error {
 
 func TestMultusIsInstalledOnlyAfterItHasAnswered(t *testing.T) {
 	n := newStagedNode(t)
-	installed := filepath.Join(n.NodeBinDir, "multus")
+	installed := filepath.Join(n.MeshBinDir, "multus")
 	write(t, installed, "of the previous release")
 	n.isNotReady(t, "not been tried")
 
@@ -140,7 +140,7 @@ func TestPluginThatGivesUpOnASlowAPIServerPassesOnlyWithItsRights(t *testing.T) 
 func TestThickMultusWaitsForItsDaemonAndForThePluginsOfTheDefaultNetwork(t *testing.T) {
 	n := newStagedNode(t)
 	n.isNotReady(t, "not been tried")
-	n.plugin.Daemon = MultusDaemon{SocketDir: t.TempDir(), PluginDirs: []string{t.TempDir()}}
+	n.plugin.Daemon = MultusDaemon{SocketDir: t.TempDir(), PluginDirs: t.TempDir()}
 	fails := func(reason string) {
 		t.Helper()
 		if _, err := n.plugin.try(t.Context()); err == nil {
@@ -152,7 +152,7 @@ func TestThickMultusWaitsForItsDaemonAndForThePluginsOfTheDefaultNetwork(t *test
 	fails("without shared mounts")
 	write(t, filepath.Join(n.plugin.Daemon.SocketDir, "multus.sock"), "")
 	fails("does not find the plugin own of the default network. Add its directory to multus.multusCNI.daemon.pluginHostPaths")
-	n.plugin.Daemon.PluginDirs = append(n.plugin.Daemon.PluginDirs, n.NodeBinDir)
+	n.plugin.Daemon.PluginDirs += "," + n.MeshBinDir
 	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
 }
 
