@@ -175,7 +175,8 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "holdfast.multusSelector" . | nindent 6 }}
-  # The thick plugin has no surge, because two daemons would listen on the same socket.
+  # The thin plugin surges, because pods of the first release remove the configuration when they end. The
+  # thick one cannot: two daemons would listen on the same socket.
   {{- include "holdfast.rollout" (dict "context" . "surge" (not $thick)) | nindent 2 }}
   template:
     metadata:
