@@ -258,8 +258,8 @@ func (s *server) stored(t *testing.T, c *admission.Certificate) string {
 			return diff
 		}
 	}
-	if len(clients) != 11 {
-		return "the chart has other webhooks than eleven"
+	if len(clients) != 12 {
+		return "the chart has other webhooks than twelve"
 	}
 	return ""
 }
