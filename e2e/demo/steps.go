@@ -59,10 +59,13 @@ func (d *demo) createNetwork(ctx context.Context) error {
 	if _, err := d.typed(ctx, createNetwork); err != nil {
 		return err
 	}
-	for _, command := range []string{getMultusConfigs, getAttachments} {
-		if err := d.await(ctx, 30*time.Second, command, wants("NAME AGE", "macvlan-ens192")); err != nil {
-			return err
-		}
+	// The document has only the first and the last of these columns.
+	const columns = "NAME TYPE MASTER VLAN IPV4POOLS IPV6POOLS AGE"
+	if err := d.await(ctx, 30*time.Second, getMultusConfigs, wants(columns, "macvlan-ens192", "macvlan", `["ens192"]`)); err != nil {
+		return err
+	}
+	if err := d.await(ctx, 30*time.Second, getAttachments, wants("NAME AGE", "macvlan-ens192")); err != nil {
+		return err
 	}
 	d.proved("a SpiderMultusConfig becomes the NetworkAttachmentDefinition that Multus reads")
 	return nil
