@@ -22,6 +22,10 @@ type networkConfig struct {
 	DeviceID json.RawMessage `json:"deviceID"`
 	// Master is the node's interface that the main plugin uses.
 	Master json.RawMessage `json:"master"`
+	// LinkInContainer is true if Master is an interface of the pod. MasterIsCreated is true if the plugin ifacer
+	// creates it.
+	LinkInContainer json.RawMessage `json:"linkInContainer"`
+	MasterIsCreated json.RawMessage `json:"masterIsCreated"`
 	// Bridge and VLAN are the bridge name and VLAN ID of the bridge and ovs plugins. VLANID is the VLAN ID of
 	// the vlan plugin.
 	Bridge json.RawMessage `json:"bridge"`

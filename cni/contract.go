@@ -194,6 +194,11 @@ type ConflictResult struct {
 // succeeds if there are none.
 type DelRequest struct {
 	Attachment
+	// Master is the node's interface that the main plugin needs, and Network is the "name" of its configuration. A
+	// main plugin that lacks its master fails before it calls the IPAM, so only the DEL tells the agent of it. Both
+	// are empty if the network has no master or creates it, and in requests from plugins of earlier releases.
+	Master  string `json:"master,omitempty"`
+	Network string `json:"network,omitempty"`
 }
 
 // CheckRequest asks whether the addresses are still assigned to the pod's interface (CNI spec, CHECK).

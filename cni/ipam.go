@@ -114,8 +114,11 @@ func Del(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, DelTimeout)
 	defer cancel()
-	err = conf.newAgentClient(DelPatience).Del(ctx, DelRequest{Attachment: attachmentOf(args)})
-	return Printable(err, "")
+	request := DelRequest{Attachment: attachmentOf(args)}
+	if request.Master = conf.requiredMaster(); request.Master != "" {
+		request.Network = conf.Name
+	}
+	return Printable(conf.newAgentClient(DelPatience).Del(ctx, request), "")
 }
 
 // Check implements CHECK (CNI spec, section 2). It fails if the addresses in

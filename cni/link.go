@@ -29,6 +29,14 @@ func (c *networkConfig) parentNameWithVLAN() string {
 	return name + "." + strconv.Itoa(vlan)
 }
 
+// requiredMaster returns the value for [DelRequest.Master].
+func (c *networkConfig) requiredMaster() (name string) {
+	if string(c.LinkInContainer) != "true" && string(c.MasterIsCreated) != "true" {
+		_ = json.Unmarshal(c.Master, &name) // A value of another type names no interface.
+	}
+	return name
+}
+
 // describeUplink returns how the pod's interface is attached to the node.
 func describeUplink(args *skel.CmdArgs) *uplink.Network {
 	return uplink.Describe(args.StdinData, args.Netns, args.IfName)

@@ -29,6 +29,7 @@ func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, e
 	released, err := a.lessee.Release(s)
 	a.metrics.CountReleasedAddresses(metrics.ReleasedByDel, released)
 	a.triggerWorkAfterAddressRelease(released)
+	a.warnIfMasterIsMissing(q)
 	return nil, err
 }
 

@@ -8,10 +8,13 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -181,4 +184,17 @@ func (a *Agent) warnIfPodInWrongNetwork(pod *corev1.Pod) {
 	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(
 		"the pod has %s, which is not from the network or pool that its annotation %s asks for: Multus was not ready on this node when it started. Delete the pod, and it gets its network",
 		pod.Status.PodIP, asks))
+}
+
+// warnIfMasterIsMissing records an event if the DEL of a failed sandbox names a master that this node lacks. The
+// controller reports all other refusals, but cannot name a node's NICs.
+func (a *Agent) warnIfMasterIsMissing(q *cni.DelRequest) {
+	pod, isKnown := a.pods.cachedWithUID(q.Pod)
+	if q.Master == "" || !isKnown || !cluster.AwaitsAddress(pod) || nodeinfo.HasLink(q.Master) {
+		return
+	}
+	if links, err := nodeinfo.ReadLinks(); err == nil { // Otherwise the controller's event has to do.
+		a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, refusal.Reason,
+			refusal.MissingMaster(q.Network, q.Master, a.node.Name, links.DescribeNICs()).String())
+	}
 }

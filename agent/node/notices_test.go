@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -143,6 +144,22 @@ func TestPodInAnotherNetworkThanItAsksForIsReported(t *testing.T) {
 		})
 		if events := strings.Join(recordedEvents(a), "; "); strings.Contains(events, "WrongNetwork") != test.reported {
 			t.Errorf("%s: the events are %q", name, events)
+		}
+	}
+}
+
+func TestDELOfAFailedSandboxReportsAMissingMasterWithTheNodesNICs(t *testing.T) {
+	s := startServer(t)
+	a := s.readyAgentAt(t, "masterless", newTestTime())
+	pod := s.pod(t, "masterless", "masterless")
+	at := cni.Attachment{ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
+	eventually(t, func() bool { return a.pods.isPodStarting(at.Pod) }, "the agent knows the pod")
+	for master, want := range map[string]string{"": "", "lo": "", "absent9": "NoNetwork network lan: node masterless has no interface absent9. Its NICs are "} {
+		if _, err := a.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: at, Network: "lan", Master: master}); err != nil {
+			t.Fatal(err)
+		}
+		if events := strings.Join(recordedEvents(a), "; "); !strings.Contains(events, want) || (want == "") != (events == "") {
+			t.Errorf("with the master %q, the events are %q", master, events)
 		}
 	}
 }

@@ -98,9 +98,18 @@ func TestDelGivesBackWhateverTheRuntimePasses(t *testing.T) {
 				if got.Stdout != "" {
 					t.Errorf("DEL printed %q, want nothing", got.Stdout)
 				}
-				agent.mustHaveBeenAsked(t, call{"POST", "/v1/del", `{"containerID":"c0ffee","interface":"eth0","pod":` + c.pod + `}`})
+				agent.mustHaveBeenAsked(t, call{"POST", "/v1/del", `{"containerID":"c0ffee","interface":"eth0","pod":` + c.pod + `,"master":"ens192","network":"lan"}`})
 			})
 		}
+	}
+}
+
+func TestDelNamesNoMasterThatMayBeMissingFromTheNode(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{`,"masterIsCreated":true`, `,"linkInContainer":true`} {
+		agent := newAgent(t, http.StatusNoContent, "")
+		mustSucceed(t, runPlugin(t, "spiderpool", network("1.0.0", agent.socket, key, ""), environment("DEL", "CNI_ARGS=")...))
+		agent.mustHaveBeenAsked(t, call{"POST", "/v1/del", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"","name":""}}`})
 	}
 }
 

@@ -35,6 +35,7 @@ func main() {
 		"`name` of the nodes' default CNI network if NetworkPolicies do not cover it [$HOLDFAST_UNDERLAY_NETWORK]")
 	f.BoolVar(&o.EndpointSlices, "endpoint-slices", os.Getenv("HOLDFAST_ENDPOINT_SLICES") == "true", "write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of [$HOLDFAST_ENDPOINT_SLICES]")
 	f.BoolVar(&o.ReplacePods, "replace-pods", os.Getenv("HOLDFAST_REPLACE_PODS") == "true", "delete pods that cannot start because their node affinity is out of date [$HOLDFAST_REPLACE_PODS]")
+	f.BoolVar(&o.ExplainRefusals, "explain-refusals", os.Getenv("HOLDFAST_EXPLAIN_REFUSALS") == "true", "give a short event to each pod that gets no network [$HOLDFAST_EXPLAIN_REFUSALS]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		return controller.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
 	}))

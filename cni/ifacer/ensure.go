@@ -159,5 +159,8 @@ func (c *networkConfig) checkMaster(n *nodeNetns) error {
 	if err != nil {
 		return err
 	}
+	if nodeLinks.byName(c.podInterface.Master) == nil {
+		return missingMasterError(c.podInterface.Master)
+	}
 	return n.checkMasterHasRoom(nodeLinks, c.podInterface)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/vishvananda/netlink"
+
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
 )
 
 // Add implements ADD (CNI spec, section 2). It creates the network's missing
@@ -93,11 +95,19 @@ func (c *networkConfig) findConfiguredLinks(nodeLinks links) (links, error) {
 		}
 	}
 	if len(missing) > 0 {
-		return nil, types.NewError(types.ErrInvalidNetworkConfig,
-			"this node has no interface "+strings.Join(missing, " and no interface "),
-			"\"interfaces\" is the master of the SpiderMultusConfig: use an interface that `ip link` shows on every node with pods of the network, or keep these pods off this node")
+		return nil, missingMasterError(missing...)
 	}
 	return members, nil
+}
+
+// missingMasterError returns the error for masters that the node lacks.
+func missingMasterError(names ...string) error {
+	nics := "those that `ip link` shows"
+	if all, err := nodeinfo.ReadLinks(); err == nil {
+		nics = all.DescribeNICs()
+	}
+	return types.NewError(types.ErrInvalidNetworkConfig, "this node has no interface "+strings.Join(names, " and no interface "),
+		"its NICs are "+nics+". Make one of them the network's master, or keep the pod off this node")
 }
 
 // checkNodeInterfacesMatch returns an error for the first interface that is missing, is down, or differs from

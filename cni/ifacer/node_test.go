@@ -1,9 +1,11 @@
 package ifacer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -256,14 +258,28 @@ func TestBondThatWasLeftHalfMadeIsCompleted(t *testing.T) {
 	}
 }
 
-func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
+func TestWhatStandsInTheWayIsNamedAndLeftAloneUntilTheAdviceIsFollowed(t *testing.T) {
+	// These networks follow the advice of their case. In the other cases, the test runs the command that the advice names.
+	const macvlan = `"mainPlugin":{"type":"macvlan","master":"e1.100","mtu":1500}`
+	corrected := map[string]string{
+		"no interface": `{"interfaces":["e1"],"vlanID":5}`, "no member": `{"interfaces":["e1","e2"],"bond":{}}`,
+		"the VLAN under another name":       `{"interfaces":["blue"]}`,
+		"the VLAN of another interface":     `{"interfaces":["e2"],"vlanID":100}`,
+		"the bond's name of something else": `{"interfaces":["e1","e2"],"bond":{"name":"lan0"}}`,
+		"a member with the node's address":  `{"interfaces":["e1","e3"],"bond":{}}`,
+		"an option that the mode has not":   `{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":4,"options":"lacp_rate=fast"}}`,
+		"an option that the kernel changes": `{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=100;updelay=200"}}`,
+		"a member of another type":          `{"interfaces":["e1","e2"],"bond":{}}`,
+		"an MTU above the master's":         `{"interfaces":["e1"],"vlanID":100,` + macvlan + `}`,
+		"a master in a bond":                `{"interfaces":["other"],"mainPlugin":{"type":"ipvlan","master":"other"}}`,
+	}
 	for name, c := range map[string]struct {
 		conf            string
 		before          func(*testing.T, *nodeNetns)
 		message, advice string
 	}{
-		"no interface": {`{"interfaces":["e9"],"vlanID":5}`, nil, "no interface e9", "ip link"},
-		"no member":    {`{"interfaces":["e1","e8","e9"],"bond":{}}`, nil, "no interface e8 and no interface e9", "ip link"},
+		"no interface": {`{"interfaces":["e9"],"vlanID":5}`, nil, "no interface e9", "its NICs are"},
+		"no member":    {`{"interfaces":["e1","e8","e9"],"bond":{}}`, nil, "no interface e8 and no interface e9", "its NICs are"},
 		"the VLAN under another name": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "blue", "e1", 100)
 		}, "VLAN 100 of e1 exists on this node under the name blue", "make blue the network's master"},
@@ -324,7 +340,7 @@ func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 		}, "has mode 0 (balance-rr)", "choose another name"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, n := newNode(t)
+			inside, n := newNode(t)
 			if c.before != nil {
 				c.before(t, n)
 			}
@@ -334,6 +350,12 @@ func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 			if after := n.names(t); after != before {
 				t.Errorf("now there is %s, before there was %s", after, before)
 			}
+			_, spare := newNode(t) // The case may have renamed the link that needs uses.
+			needs(t, spare, "vlan", "bond")
+			if command := regexp.MustCompile("`ip (.*?)`").FindStringSubmatch(err.Error()); corrected[name] == "" {
+				inside.Run(t, "ip", strings.Fields(command[1])...)
+			}
+			must(t, parsed(t, cmp.Or(corrected[name], c.conf)).ensureInterfaces(n))
 		})
 	}
 }

@@ -38,6 +38,9 @@ type Options struct {
 	EndpointSlices bool
 	// ReplacePods enables the reconciler that deletes pods whose node affinity is out of date. It needs the webhook.
 	ReplacePods bool
+	// ExplainRefusals enables the reconciler that gives a short event to each pod without a network. It needs the
+	// right to list and watch events.
+	ExplainRefusals bool
 }
 
 // Controller serves the admission webhook and, while it is the leader, runs the cluster-wide reconcilers.

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/controller/refusals"
 	"github.com/holdfast-ipam/holdfast/internal/controller/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
@@ -84,6 +85,11 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 				placement.Run(ctx, placement.Config{
 					Kube: c.Kube, Caches: caches, Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork,
 				}, log)
+			}
+		},
+		"refusals": func(log *slog.Logger) {
+			if c.options.ExplainRefusals {
+				refusals.Run(ctx, c.Kube, log)
 			}
 		},
 		"subnets": func(log *slog.Logger) {

@@ -45,12 +45,16 @@ func (s shortEvents) AnnotatedEventf(object runtime.Object, annotations map[stri
 const nodeEventWindow = 20 * time.Second
 
 // rateLimitKey returns the key of the budget from which client-go takes an event. A budget is 25 events, and
-// then one in five minutes. Each object has one budget, except a Node: it lives long, and a new problem of its
-// network must be named at once, however many events it has had.
+// then one in five minutes. A pod has one for each reason, because it may be refused many times before it starts
+// with a warning. A Node lives long, and a new problem of its network must be named at once, however many events it
+// has had. Each other object has one budget.
 func rateLimitKey(e *corev1.Event) string {
 	object := e.InvolvedObject
 	key := []string{object.APIVersion, object.Kind, object.Namespace, object.Name, string(object.UID), e.Type}
-	if object.Kind == "Node" {
+	switch object.Kind {
+	case "Pod":
+		key = append(key, e.Reason)
+	case "Node":
 		key = append(key, e.Reason, e.LastTimestamp.Truncate(nodeEventWindow).String())
 	}
 	return strings.Join(key, "/")

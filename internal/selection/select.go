@@ -216,7 +216,7 @@ func (in *Input) poolsFromProfile() (poolNameList, error) {
 // poolsFromNetworkConfig returns the pools that the network's configuration names.
 func (in *Input) poolsFromNetworkConfig() (poolNameList, error) {
 	return poolNameList{
-		source: "default_ipv4_ippool, default_ipv6_ippool of the network's configuration",
+		source: "the network (ippools, or default_ipv4_ippool and default_ipv6_ippool)",
 		ipv4:   in.DefaultIPv4, ipv6: in.DefaultIPv6,
 	}, nil
 }

@@ -319,7 +319,7 @@ func TestPoolIsOfASubnetOfTheMaster(t *testing.T) {
 	}{
 		"of both families": {[]netip.Prefix{netip.MustParsePrefix("10.2.0.4/16"), netip.MustParsePrefix("fd02::4/64")}, "rail-2/rail-3"},
 		"of two subnets":   {[]netip.Prefix{netip.MustParsePrefix("10.2.0.4/24"), netip.MustParsePrefix("10.1.0.4/24"), netip.MustParsePrefix("fd02::4/64")}, "rail-1 rail-2/rail-3"},
-		"of IPv4 only":     {[]netip.Prefix{netip.MustParsePrefix("10.2.0.4/16")}, "none of the IPv6 pools named by default_ipv4_ippool, default_ipv6_ippool of the network's configuration can be used: pool rail-3 is not for master ens1f0, which has 10.2.0.4/16 and nothing in spec.subnet fd02::/64 (match_master_subnet"},
+		"of IPv4 only":     {[]netip.Prefix{netip.MustParsePrefix("10.2.0.4/16")}, "none of the IPv6 pools named by the network (ippools, or default_ipv4_ippool and default_ipv6_ippool) can be used: pool rail-3 is not for master ens1f0, which has 10.2.0.4/16 and nothing in spec.subnet fd02::/64 (match_master_subnet"},
 		"of another one":   {[]netip.Prefix{netip.MustParsePrefix("10.3.0.4/16")}, "pool rail-1 is not for master ens1f0, which has 10.3.0.4/16 and nothing in spec.subnet 10.1.0.0/16 (match_master_subnet of the network's configuration); pool rail-2 is not"},
 		"of none":          {nil, "which has no address and nothing in spec.subnet"},
 	} {

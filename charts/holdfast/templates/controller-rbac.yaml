@@ -186,10 +186,10 @@ rules:
     verbs: [get, list, watch]
   {{- end }}
   # An event says why a pool is not reached or a SpiderMultusConfig not rendered, or what is wrong
-  # with the annotation of a StatefulSet.
+  # with the annotation of a StatefulSet. A kubelet's event says why a pod got no network.
   - apiGroups: [""]
     resources: [events]
-    verbs: [create, patch]
+    verbs: [list, watch, create, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

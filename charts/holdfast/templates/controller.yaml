@@ -137,6 +137,8 @@ spec:
           value: {{ include "holdfast.replacesPods" . | default "false" | quote }}
         - name: HOLDFAST_ENDPOINT_SLICES
           value: {{ dig "endpointSlices" "enabled" true $controller | quote }}
+        - name: HOLDFAST_EXPLAIN_REFUSALS
+          value: "true"
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: POD_NAME

@@ -434,12 +434,15 @@ type macvlanPlugin struct {
 	Mode   string    `json:"mode,omitempty"`
 	MTU    int32     `json:"mtu"`
 	IPAM   *ipamConf `json:"ipam,omitempty"`
+	// MasterIsCreated is read by Holdfast's IPAM. It is set if ifacer creates the master, which may then be missing.
+	MasterIsCreated bool `json:"masterIsCreated,omitempty"`
 }
 
 func macvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 	plugins, master, err := buildIfacerPlugin("macvlan", spec.Macvlan, valueOrZero(spec.Macvlan.VlanID))
 	return append(plugins, macvlanPlugin{
 		Type: "macvlan", Master: master, Mode: "bridge", MTU: spec.Macvlan.MTU, IPAM: buildIPAMConf(spec, spec.Macvlan.IPPools),
+		MasterIsCreated: len(plugins) > 0,
 	}), err
 }
 
@@ -447,6 +450,7 @@ func ipvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 	plugins, master, err := buildIfacerPlugin("ipvlan", spec.IPvlan, valueOrZero(spec.IPvlan.VlanID))
 	return append(plugins, macvlanPlugin{
 		Type: "ipvlan", Master: master, MTU: spec.IPvlan.MTU, IPAM: buildIPAMConf(spec, spec.IPvlan.IPPools),
+		MasterIsCreated: len(plugins) > 0,
 	}), err
 }
 
