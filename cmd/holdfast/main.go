@@ -69,6 +69,9 @@ func newApp() *cli.App {
 			restoreEditsCommand(),
 			releaseAddressCommand(),
 			addressHistoryCommand(),
+			describeNodeCommand(),
+			probeCommand(),
+			probeServerCommand(),
 			{
 				Name: "tune-node", Usage: "change kernel settings with which this node loses packets of pods",
 				Action: func(c *cli.Context) error {
