@@ -12,9 +12,25 @@ const networkStatusAnnotation = "k8s.v1.cni.cncf.io/network-status"
 
 // installsMultus reports whether a pod seems to be that of Holdfast's DaemonSet for Multus, or of another one.
 func installsMultus(pod *corev1.Pod) bool {
-	hasImage := slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return strings.Contains(c.Image, "multus") })
-	isNamed := hasImage || pod.Labels["app.kubernetes.io/component"] == "multus"
+	isNamed := pod.Labels["app.kubernetes.io/component"] == "multus" || IsMultus("", &pod.Spec)
 	return isNamed && pod.Spec.HostNetwork
+}
+
+// IsMultus reports whether a DaemonSet's name or one of its images ends in "multus", apart from suffixes such as -cni.
+// Programs that only work with Multus, such as multus-networkpolicy, do not count. The chart has the same rule.
+func IsMultus(name string, spec *corev1.PodSpec) bool {
+	names := []string{name}
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+		repository, _, _ := strings.Cut(c.Image[strings.LastIndexByte(c.Image, '/')+1:], "@")
+		repository, _, _ = strings.Cut(repository, ":")
+		names = append(names, repository)
+	}
+	return slices.ContainsFunc(names, func(name string) bool {
+		words := slices.DeleteFunc(strings.Split(name, "-"), func(word string) bool {
+			return slices.Contains([]string{"cni", "ds", "thin", "thick", "daemon", "amd64", "arm64"}, word) || strings.HasPrefix(word, "rhel")
+		})
+		return len(words) > 0 && words[len(words)-1] == "multus"
+	})
 }
 
 // checkPodsSurviveRestartOfCRIO reports the pods on CRI-O's nodes that have started before Multus. When CRI-O starts, it

@@ -39,7 +39,7 @@ type Snapshot struct {
 	Subnets *subnetview.Cluster
 	// Networks is empty if the networks were not read.
 	Networks []Network
-	// Notes say which checks were left out for lack of a right, and what may be a mistake. They are no violations.
+	// Notes say what may be a mistake. They are no violations.
 	Notes []string
 	// Missing is the set of resource kinds that could not be listed.
 	Missing ResourceKindSet

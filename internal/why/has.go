@@ -135,7 +135,7 @@ func (a *InterfacePoolChoice) explainAddress(addr netip.Addr, pool string, outli
 	place := slices.IndexFunc(usable, func(p CandidatePool) bool { return p.Name == pool })
 	switch {
 	case strings.HasSuffix(a.From, "asks for "+addr.String()):
-		return "it is asked for by itself"
+		return "it is the static address that the pod asks for"
 	case place < 0 && outlivesPod:
 		return "the pod keeps the address that its name had before, although this pool is not among those that it names now"
 	case place < 0:

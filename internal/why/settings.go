@@ -56,6 +56,11 @@ type NetworkIPAMSettings struct {
 	MatchMasterSubnet bool
 	// AllowsPersistentIPs is set if KubeVirt's ipam-extensions give each virtual machine of the network an IPAMClaim.
 	AllowsPersistentIPs bool
+	// Plugin is the type of the main plugin. Masters are the links that a node must have for it.
+	Plugin  string
+	Masters []string
+	// HasCoordinator is set if the coordinator connects the interface with its node.
+	HasCoordinator bool
 	// Config identifies the network as a SpiderEndpoint does, and has the ranges of a former IPAM.
 	Config selection.NetworkConfig
 	// StaticAddresses lists the addresses in args.cni.ips.
@@ -106,10 +111,14 @@ func ParseNetwork(name, text string) (NetworkIPAMSettings, error) {
 
 // pluginConfig holds the keys of a main plugin's configuration that package cni reads besides the pools.
 type pluginConfig struct {
+	Type, Mode     string
 	Master, Bridge string
-	VLAN, VLANID   int
-	Args           struct{ CNI struct{ IPs []string } }
-	IPAM           ipamkeys.Section
+	// Interfaces are the links of which the plugin ifacer makes the master.
+	Interfaces      []string
+	LinkInContainer bool
+	VLAN, VLANID    int
+	Args            struct{ CNI struct{ IPs []string } }
+	IPAM            ipamkeys.Section
 }
 
 // parseMainPlugin adds what the first plugin with an IPAM sends to the agent besides the pools.
@@ -124,6 +133,17 @@ func (n *NetworkIPAMSettings) parseMainPlugin(text string) {
 	plugins := append([]pluginConfig{list.pluginConfig}, list.Plugins...)
 	p := plugins[max(0, slices.IndexFunc(plugins, func(p pluginConfig) bool { return p.IPAM != nil }))]
 	n.Config.Name, n.Config.Link, n.StaticAddresses = list.Name, cmp.Or(p.Master, p.Bridge), p.Args.CNI.IPs
+	if n.Plugin = p.Type; p.Master != "" && !p.LinkInContainer {
+		n.Masters = []string{p.Master}
+	}
+	for _, other := range list.Plugins {
+		if other.Type == "ifacer" && !slices.Equal(other.Interfaces, []string{"lo"}) {
+			n.Masters = other.Interfaces
+		}
+		if other.Type == "coordinator" {
+			n.HasCoordinator = slices.Contains([]string{"", "auto", "underlay"}, other.Mode)
+		}
+	}
 	n.AllowsPersistentIPs = list.AllowPersistentIPs
 	if vlan := cmp.Or(p.VLAN, p.VLANID); n.Config.Link != "" && vlan != 0 {
 		n.Config.Link = fmt.Sprintf("%s.%d", n.Config.Link, vlan)

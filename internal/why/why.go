@@ -82,6 +82,8 @@ type InterfacePoolChoice struct {
 
 	// input is what an agent would decide from. It is nil if no agent would be asked.
 	input *selection.Input
+	// masters are the links that the network needs on the nodes, and candidates are those nodes.
+	masters, candidates []string
 }
 
 // CandidatePool is a candidate pool for an interface.
@@ -165,6 +167,9 @@ func (c *PoolChoiceInputs) explainInterface(pod *selection.Pod, name string, nod
 		}
 		answers[same].Nodes = append(answers[same].Nodes, nodes[i].Name)
 	}
+	for i := range answers {
+		answers[i].candidates = answers[i].Nodes
+	}
 	if len(answers) == 1 {
 		answers[0].Nodes = nil
 	}
@@ -217,7 +222,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 		}
 	}
 	network.ApplyTo(&in)
-	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name}
+	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name, masters: network.Masters}
 	if network.Missing {
 		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
 		return answer

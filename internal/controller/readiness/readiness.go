@@ -55,25 +55,9 @@ func slim(pod *corev1.Pod) {
 			Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion,
 			Labels: map[string]string{componentLabel: pod.Labels[componentLabel]},
 		},
-		Spec:   corev1.PodSpec{NodeName: nodeOf(pod)},
+		Spec:   corev1.PodSpec{NodeName: cluster.NodeOfDaemonPod(pod)},
 		Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: slices.Clone(conditions)},
 	}
-}
-
-// nodeOf returns a pod's node. A DaemonSet's pod that the scheduler cannot place names it only in its affinity.
-func nodeOf(pod *corev1.Pod) string {
-	affinity := pod.Spec.Affinity
-	if pod.Spec.NodeName != "" || affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
-		return pod.Spec.NodeName
-	}
-	for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
-		for _, field := range term.MatchFields {
-			if field.Key == metav1.ObjectNameField && field.Operator == corev1.NodeSelectorOpIn && len(field.Values) == 1 {
-				return field.Values[0]
-			}
-		}
-	}
-	return ""
 }
 
 // judge returns the daemons that should run, and whether they do. One ready pod is enough, because a node has two

@@ -7,6 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // outdatedNodes returns the nodes that have no ready pod of the DaemonSet's latest revision, or of any revision
@@ -25,7 +27,7 @@ func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision,
 		pod := &pods[i]
 		if metav1.IsControlledBy(pod, set) && pod.Spec.NodeName != "" {
 			isCurrent := acceptsAny || pod.Labels[appsv1.ControllerRevisionHashLabelKey] == latest
-			updated := isReady(pod) && isCurrent
+			updated := cluster.IsPodReady(pod) && isCurrent
 			serves[pod.Spec.NodeName] = serves[pod.Spec.NodeName] || updated
 		}
 	}
@@ -43,10 +45,4 @@ func latestRevisionHash(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevi
 		}
 	}
 	return latest.Labels[appsv1.ControllerRevisionHashLabelKey]
-}
-
-func isReady(pod *corev1.Pod) bool {
-	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
 }

@@ -114,3 +114,26 @@ func NeedsNewSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
 }
 
 func isRunning(s corev1.ContainerStatus) bool { return s.State.Running != nil }
+
+// IsPodReady reports whether a pod is ready, and is not being deleted.
+func IsPodReady(pod *corev1.Pod) bool {
+	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+// NodeOfDaemonPod returns a pod's node. A DaemonSet's pod that the scheduler cannot place names it only in its affinity.
+func NodeOfDaemonPod(pod *corev1.Pod) string {
+	affinity := pod.Spec.Affinity
+	if pod.Spec.NodeName != "" || affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
+		return pod.Spec.NodeName
+	}
+	for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
+		for _, field := range term.MatchFields {
+			if field.Key == metav1.ObjectNameField && field.Operator == corev1.NodeSelectorOpIn && len(field.Values) == 1 {
+				return field.Values[0]
+			}
+		}
+	}
+	return ""
+}

@@ -27,24 +27,22 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 			"On nodes with CRI-O, name the pods from before Multus, which a restart of CRI-O would cut off.\n" +
 			"It changes nothing and may run under load: records that follow others disagree for a moment, so a finding\n" +
 			"counts only if it lasts.\n\n" +
-			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read.",
+			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read,\n" +
+			"a node lacks its agent, or no controller runs.",
 		Example: `  # Is the cluster in order?
   kubectl holdfast check
   # The same in a script
   kubectl holdfast check -o json >findings.json || echo "exit code $?"`,
 		Args: requireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := s.objectPrinter(); err != nil {
-				return &exitError{exitAuditIncomplete, err}
-			}
 			r, err := s.newClusterReader()
 			if err != nil {
-				return &exitError{exitAuditIncomplete, err}
+				return &exitError{exitIncomplete, err}
 			}
 			return s.printAuditResult(auditCluster(cmd.Context(), r, lasting))
 		},
 	}
-	s.addOutputFlag(cmd)
+	s.addOutputFlags(cmd)
 	cmd.Flags().DurationVar(&lasting, "lasting", lasting, "how long records must disagree before that is a finding")
 	return cmd
 }
@@ -66,21 +64,24 @@ type clusterAuditResult struct {
 	Notes []string `json:"notes,omitempty"`
 	// summary says how many nodes, pods, pools and addresses were compared.
 	summary string
+	// isPartial is set if a check was left out.
+	isPartial bool
 }
 
 func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Duration) clusterAuditResult {
 	result := clusterAuditResult{Findings: []auditFinding{}, Unread: []string{}}
 	violations := audit.FindPersistentViolations(ctx, snapshotsToConfirmViolation, minViolationAge/(snapshotsToConfirmViolation-1), func(ctx context.Context) audit.Snapshot {
-		taken := r.TakeAuditSnapshot(ctx)
+		taken := r.Again().ReadForAudit(ctx)
 		assigned := 0
 		for _, n := range taken.Nodes {
 			assigned += len(n.Journal)
 		}
 		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
-		if result.Notes = taken.Notes; taken.Subnets != nil && len(taken.Subnets.Subnets) > 0 {
+		result.Notes, result.isPartial = append(taken.Unchecked, taken.Notes...), len(taken.Unchecked) > 0
+		if taken.Subnets != nil && len(taken.Subnets.Subnets) > 0 {
 			result.summary += fmt.Sprintf(", and %d subnets", len(taken.Subnets.Subnets))
 		}
-		return taken
+		return taken.Snapshot
 	})
 	for _, v := range violations {
 		if v.Rule == audit.RuleAllRecordsReadable {
@@ -95,7 +96,7 @@ func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Du
 // printAuditResult prints the outcome of `kubectl holdfast check`. It returns an exitError if records
 // disagree or could not be read.
 func (s *cliSession) printAuditResult(result clusterAuditResult) error {
-	a := commandOutput{kind: "CheckResult", fields: result, columns: []tableColumn{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
+	a := commandOutput{kind: "CheckResult", items: "findings", fields: result, columns: []tableColumn{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
 	for _, f := range result.Findings {
 		a.names = append(a.names, f.Detail)
 		a.rows = append(a.rows, []string{f.Rule, f.Detail, f.Remedy})
@@ -104,6 +105,8 @@ func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 		if err := s.printInOutputFormat(a); err != nil {
 			return err
 		}
+	} else if len(result.Unread) == 0 && result.isPartial {
+		fmt.Fprintf(s.Out, "the records that you may read agree: %s\n", result.summary)
 	} else if len(result.Unread) == 0 {
 		fmt.Fprintf(s.Out, "all records agree: %s\n", result.summary)
 	}
@@ -111,7 +114,7 @@ func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 	switch {
 	case len(result.Unread) > 0:
 		printMissingRecordWarnings(s.ErrOut, result.Unread)
-		return &exitError{exitAuditIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
+		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
 	case len(result.Findings) > 0:
 		return &exitError{code: exitFailed}
 	}

@@ -43,6 +43,7 @@ func (s *cliSession) newExportCommand() *cobra.Command {
 	cmd.Flags().StringVarP(&format, "output", "o", format, "`format`: yaml, csv, or reservation for the SpiderReservedIPs that begin the move of a namespace")
 	cmd.Flags().BoolVar(&moved, "moved", false, "let the other cluster assign only the addresses that this one has reserved as moved")
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "export all namespaces, which is the default")
+	completeFlag(cmd, "output", fixedWords("yaml", "csv", "reservation"))
 	return cmd
 }
 

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -27,22 +28,22 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
   # What is left of a subnet for new pools?
   kubectl holdfast free subnet/lan`,
 		Args:              requireArgs(1, 1, "POOL, a name from kubectl get spiderippools"),
-		ValidArgsFunction: s.completeFreeArgument,
+		ValidArgsFunction: onlyFirst(s.completeSubject([]string{subnets}, []string{pools})),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.objectPrinter(); err != nil {
-				return err
-			}
 			if count < 0 {
 				return fmt.Errorf("--count is %d: type how many addresses to show", count)
 			}
+			args = withKindJoined(args)
 			r, err := s.newClusterReader()
 			if err != nil {
 				return err
 			}
-			if kind, name, _ := strings.Cut(args[0], "/"); canonicalKind(kind) == "subnet" && name != "" {
+			if kind, name, _ := strings.Cut(args[0], "/"); canonicalKind(kind) == subnets && name != "" {
 				return s.showFreeAddressesOfSubnet(cmd.Context(), r, name, count)
+			} else if canonicalKind(kind) == pools && name != "" {
+				args[0] = name
 			}
-			found, pool, err := r.RecordsOfPool(cmd.Context(), strings.TrimPrefix(args[0], "pool/"), false)
+			found, pool, err := r.RecordsOfPool(cmd.Context(), args[0], false)
 			if _, noPool := errors.AsType[*reader.NotFoundError](err); noPool && r.HasSubnet(cmd.Context(), args[0]) {
 				return s.showFreeAddressesOfSubnet(cmd.Context(), r, args[0], count)
 			}
@@ -56,7 +57,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 			return nil
 		},
 	}
-	s.addOutputFlag(cmd)
+	s.addOutputFlags(cmd)
 	cmd.Flags().IntVar(&count, "count", count, "how many free addresses to show")
 	return cmd
 }
@@ -64,7 +65,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 // poolUsageOutput builds the output of `kubectl holdfast free`. Each row counts the pool's addresses in one
 // state, such as free, held or assigned.
 func poolUsageOutput(r inventory.PoolUsage) commandOutput {
-	a := commandOutput{kind: "PoolRoom", fields: r, columns: []tableColumn{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
+	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {
 		a.names = append(a.names, addr.String())
 	}
@@ -76,4 +77,32 @@ func poolUsageOutput(r inventory.PoolUsage) commandOutput {
 		a.rows = append(a.rows, []string{string(u.State), strconv.FormatInt(u.Count, 10), orNone(u.Node), orNone(addrs)})
 	}
 	return a
+}
+
+// showAllPools answers `kubectl holdfast show pools`.
+func (s *cliSession) showAllPools(ctx context.Context, r *reader.Reader) error {
+	found, err := r.RecordsOfAllPools(ctx)
+	if err != nil {
+		return err
+	}
+	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	states := []inventory.AddressState{inventory.Free, inventory.HeldByNode, inventory.AssignedToPod, inventory.KeptForOwnersNextPod}
+	a := commandOutput{kind: "PoolList", items: "pools", columns: []tableColumn{{name: "POOL"}, {name: "SIZE"}}}
+	for _, state := range states {
+		a.columns = append(a.columns, tableColumn{name: strings.ToUpper(string(state))})
+	}
+	all := []inventory.PoolUsage{}
+	for _, pool := range found.Pools {
+		usage, counts, size := found.UsageOfPool(pool, 0), map[inventory.AddressState]int64{}, int64(0)
+		for _, use := range usage.Uses {
+			counts[use.State], size = counts[use.State]+use.Count, size+use.Count
+		}
+		row := []string{pool.Name, formatCount(size)}
+		for _, state := range states {
+			row = append(row, formatCount(counts[state]))
+		}
+		all, a.names, a.rows = append(all, usage), append(a.names, "spiderippool/"+pool.Name), append(a.rows, row)
+	}
+	a.fields = map[string]any{"pools": all}
+	return s.printInOutputFormat(a)
 }

@@ -202,6 +202,7 @@ func (c *cluster) node(name string) *node {
 	n := &node{cluster: c, name: name, dir: dir, client: &cni.Client{Socket: filepath.Join(dir, "s"), Patience: 20 * time.Second}}
 	c.createNode(name, startKubelet(c.T))
 	c.agentPod(name, n.client.Socket)
+	c.daemonPod("holdfast-controller-"+name, "controller", name)
 	c.must(os.Mkdir(n.netns(), 0o700))
 	n.start()
 	return n
@@ -224,20 +225,27 @@ func (c *cluster) createNode(name string, kubelet int32) {
 // agentPod creates the pod of an agent as the chart does.
 func (c *cluster) agentPod(node, socket string) {
 	c.Helper()
+	c.daemonPod("holdfast-"+node, "agent", node, "--socket="+socket)
+}
+
+// daemonPod creates a ready pod of one of the chart's components.
+func (c *cluster) daemonPod(name, component, node string, args ...string) {
+	c.Helper()
 	pods := c.kube.CoreV1().Pods("kube-system")
-	_, err := pods.Create(c.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "holdfast-" + node, Labels: map[string]string{
-			"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": "agent",
-		}},
-		Spec: corev1.PodSpec{NodeName: node, HostNetwork: true, Containers: []corev1.Container{{Name: "agent", Image: "none", Args: []string{"--socket=" + socket}}}},
+	pod, err := pods.Create(c.Context(), &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component}},
+		Spec:       corev1.PodSpec{NodeName: node, HostNetwork: true, Containers: []corev1.Container{{Name: component, Image: "none", Args: args}}},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.Cleanup(func() {
 		now := int64(0)
-		if err := pods.Delete(context.Background(), "holdfast-"+node, metav1.DeleteOptions{GracePeriodSeconds: &now}); err != nil && !apierrors.IsNotFound(err) {
+		if err := pods.Delete(context.Background(), name, metav1.DeleteOptions{GracePeriodSeconds: &now}); err != nil && !apierrors.IsNotFound(err) {
 			c.Error(err)
 		}
 	})
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	_, err = pods.UpdateStatus(c.Context(), pod, metav1.UpdateOptions{})
+	c.must(err)
 }
 
 // netns is where the runtime keeps the network namespaces of sandboxes.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
 )
 
 // startKubelet serves `kubectl exec` and `kubectl logs` for the pods of agents, as a kubelet does: the API server passes
@@ -95,6 +96,14 @@ const earlierReleaseSocket = "/earlier-release"
 
 // holdfast does what command holdfast of the agent's image does.
 func holdfast(ctx context.Context, command []string, out io.Writer) error {
+	if len(command) > 1 && command[1] == "describe-node" { // Each node has the NICs that the examples name.
+		var node nodeinfo.Node
+		for _, name := range strings.Fields("ens192 ens224") {
+			node.Links = append(node.Links, nodeinfo.Link{Name: name, Type: "device"})
+		}
+		node.Links[0].Addresses = []netip.Prefix{netip.MustParsePrefix("10.6.0.3/16")}
+		return json.NewEncoder(out).Encode(node)
+	}
 	if len(command) < 3 || command[0] != "/usr/local/bin/holdfast" {
 		return fmt.Errorf("%q: not found", command)
 	}

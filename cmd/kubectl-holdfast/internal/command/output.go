@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/printers"
 )
@@ -20,6 +21,8 @@ type commandOutput struct {
 	// kind and fields make up the JSON and YAML output. The value of fields must encode to a JSON object.
 	kind   string
 	fields any
+	// items is the field whose elements are the rows of `-o custom-columns`.
+	items string
 	// columns and rows make up the default output, which is a table.
 	columns []tableColumn
 	rows    [][]string
@@ -33,28 +36,28 @@ type tableColumn struct {
 	wide bool
 }
 
-func (s *cliSession) addOutputFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&s.output, "output", "o", "", "`format`: json, yaml, name, wide, or a template such as jsonpath='{.addresses[*].address}'")
-	complete := cobra.FixedCompletions([]string{"json", "yaml", "name", "wide"}, cobra.ShellCompDirectiveNoFileComp)
-	if err := cmd.RegisterFlagCompletionFunc("output", complete); err != nil {
-		panic(err) // The flag does not exist, which is a bug in this function.
-	}
+func (s *cliSession) addOutputFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&s.output, "output", "o", "", "`format`: json, yaml, name, wide, custom-columns=HEADER:.field,... or a template such as jsonpath='{.kind}'")
+	cmd.Flags().BoolVar(&s.noHeaders, "no-headers", false, "print tables without their headers")
+	completeFlag(cmd, "output", fixedWords("json", "yaml", "name", "wide"))
 }
 
 // objectPrinter returns the printer for JSON, YAML or template output. It returns nil for tables and for `-o
-// name`, which this package prints itself. Commands call objectPrinter before they query the cluster, so that
-// an unknown format fails early.
+// name`, which this package prints itself.
 func (s *cliSession) objectPrinter() (printers.ResourcePrinter, error) {
 	switch s.output {
 	case "", "wide", "name":
 		return nil, nil
+	}
+	if columns, err := parseCustomColumns(s.output); columns != nil || err != nil {
+		return nil, err
 	}
 	p, err := genericclioptions.NewJSONYamlPrintFlags().ToPrinter(s.output)
 	if genericclioptions.IsNoCompatiblePrinterError(err) {
 		p, err = genericclioptions.NewKubeTemplatePrintFlags().ToPrinter(s.output)
 	}
 	if genericclioptions.IsNoCompatiblePrinterError(err) {
-		return nil, fmt.Errorf("there is no output format %q: type -o json, yaml, name or wide", s.output)
+		return nil, fmt.Errorf("there is no output format %q: type -o json, yaml, name, wide, custom-columns=... or jsonpath=...", s.output)
 	}
 	return p, err
 }
@@ -77,12 +80,24 @@ func (s *cliSession) printInOutputFormat(a commandOutput) error {
 		}
 		return nil
 	}
-	w := printers.GetNewTabWriter(s.Out)
-	var header []string
-	for _, c := range a.columns {
-		header = append(header, c.name)
+	if columns, _ := parseCustomColumns(s.output); columns != nil { // objectPrinter has returned the error.
+		if a, err = withCustomColumns(a, columns); err != nil {
+			return err
+		}
 	}
-	for _, row := range append([][]string{header}, a.rows...) {
+	return s.printTable(a)
+}
+
+func (s *cliSession) printTable(a commandOutput) error {
+	w, rows := printers.GetNewTabWriter(s.Out), a.rows
+	if !s.noHeaders {
+		var header []string
+		for _, c := range a.columns {
+			header = append(header, c.name)
+		}
+		rows = append([][]string{header}, rows...)
+	}
+	for _, row := range rows {
 		var cells []string
 		for i, cell := range row {
 			if !a.columns[i].wide || s.output == "wide" {
@@ -94,16 +109,25 @@ func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	return w.Flush()
 }
 
-func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) error {
+// decodedFields returns the fields as decoded JSON, without control characters.
+func (a *commandOutput) decodedFields() (map[string]any, error) {
 	text, err := json.Marshal(a.fields)
+	if err != nil {
+		return nil, err
+	}
+	object := map[string]any{}
+	if err := utiljson.Unmarshal(text, &object); err != nil {
+		return nil, err
+	}
+	replaceControlCharsInJSON(object)
+	return object, nil
+}
+
+func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) error {
+	object, err := a.decodedFields()
 	if err != nil {
 		return err
 	}
-	object := map[string]any{}
-	if err := json.Unmarshal(text, &object); err != nil {
-		return err
-	}
-	replaceControlCharsInJSON(object)
 	object["apiVersion"], object["kind"] = outputAPIVersion, a.kind
 	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.Out)
 }

@@ -23,7 +23,7 @@ func (s *cliSession) newPoolPartsCommand() *cobra.Command {
   kubectl holdfast parts rail-1
   # The table for the switches of 1000 nodes, on all rails
   kubectl holdfast parts --count 1000 -o json`,
-		ValidArgsFunction: s.completerForKind("pool"),
+		ValidArgsFunction: s.completeNames(pools),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if count < 0 || count > maxPoolPartsToList {
 				return fmt.Errorf("--count is %d: type a number of nodes up to %d", count, maxPoolPartsToList)
@@ -40,14 +40,14 @@ func (s *cliSession) newPoolPartsCommand() *cobra.Command {
 			return s.printInOutputFormat(perNodePoolPartsOutput(parts))
 		},
 	}
-	s.addOutputFlag(cmd)
+	s.addOutputFlags(cmd)
 	cmd.Flags().IntVar(&count, "count", count, "also show the first so many parts, whether a node has them or not")
 	return cmd
 }
 
 func perNodePoolPartsOutput(parts []reader.PerNodePoolPart) commandOutput {
 	a := commandOutput{
-		kind: "Parts", fields: map[string]any{"parts": parts},
+		kind: "Parts", items: "parts", fields: map[string]any{"parts": parts},
 		columns: []tableColumn{{name: "POOL"}, {name: "NUMBER"}, {name: "NODE"}, {name: "SUBNET"}, {name: "GATEWAY"}, {name: "ADDRESSES"}},
 	}
 	for _, p := range parts {

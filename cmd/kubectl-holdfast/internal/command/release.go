@@ -13,7 +13,7 @@ import (
 )
 
 func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
-	dryRun := false
+	var dry dryRun
 	cmd := &cobra.Command{
 		Use:   "release ADDRESS",
 		Short: "Release an address that is not released by itself",
@@ -25,7 +25,8 @@ func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
   kubectl holdfast release 10.6.168.101 --dry-run
   # Release it
   kubectl holdfast release 10.6.168.101`,
-		Args: requireArgs(1, 1, "10.6.168.101"),
+		Args:              requireArgs(1, 1, "10.6.168.101"),
+		ValidArgsFunction: onlyFirst(s.completeAddresses()),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			addr, ok := parseAddress(args[0])
 			if !ok {
@@ -43,42 +44,47 @@ func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done, err := releaseAddressUnlessNeeded(cmd.Context(), r, found, dryRun)
+			done, err := releaseAddressUnlessNeeded(cmd.Context(), r, found, dry)
 			if err != nil {
 				return fmt.Errorf("%s stays in use: %w", addr, err)
 			}
 			suffix := ""
-			if dryRun {
+			if dry.isSet() {
 				suffix = " (dry run)"
 			}
 			fmt.Fprintf(s.Out, "%s released%s: %s\n", addr, suffix, replaceControlChars(done))
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, and say what would happen")
+	addDryRunFlag(cmd, &dry)
 	return cmd
 }
 
 // releaseAddressUnlessNeeded releases the only address in records.Addresses, and returns the reason why the
 // address could be released. If the address is still needed, the error names the pod, virtual machine or
 // object that needs it.
-func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, dryRun bool) (reason string, err error) {
+func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, dry dryRun) (reason string, err error) {
 	a := records.DescribeAddresses(records.Addresses...)[0]
+	deleteEndpoint := func() error {
+		if dry == dryRunClient {
+			return nil
+		}
+		return r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dry.isSet())
+	}
 	switch {
 	case a.State == inventory.Free:
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
 	case a.Awaited && a.State != inventory.AssignedToPod:
-		return "SpiderEndpoint " + a.Namespace + "/" + a.Pod + " had kept it for its first pod, and is deleted with all its addresses",
-			r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
+		return "SpiderEndpoint " + a.Namespace + "/" + a.Pod + " had kept it for its first pod, and is deleted with all its addresses", deleteEndpoint()
 	case a.Retained && a.State != inventory.AssignedToPod:
-		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
+		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, deleteEndpoint()
 	case a.Wanted:
 		return "", fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
 			a.KeptBy, renumber.Command(cmp.Or(a.Namespace, "default"), a.Address))
 	case a.Node == "":
 		return "", fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
-	return r.ReleaseAddressOnNode(ctx, a.Node, a.Address, dryRun)
+	return r.ReleaseAddressOnNode(ctx, a.Node, a.Address, dry.isSet())
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
@@ -25,8 +26,9 @@ import (
 
 // renumberFlags holds the flags of `kubectl holdfast renumber`.
 type renumberFlags struct {
-	pool, ifname   string
-	dryRun, cancel bool
+	pool, ifname string
+	dryRun       dryRun
+	cancel       bool
 }
 
 // keptAddress is an address that the arguments select.
@@ -52,13 +54,17 @@ func (s *cliSession) newRenumberCommand() *cobra.Command {
   kubectl holdfast renumber statefulset/db --pool databases-new
   # Addresses of the automatic pool, after the pod template has named a subnet
   kubectl holdfast renumber statefulset/db`,
-		Args: requireArgs(1, 1000, "pod/db-0"),
-		RunE: func(cmd *cobra.Command, args []string) error { return s.renumberAddresses(cmd.Context(), args, f) },
+		Args:              requireArgs(1, 1000, "pod/db-0"),
+		ValidArgsFunction: s.completeSubject([]string{pods, "statefulset", machines, pools}, []string{pods}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return s.renumberAddresses(cmd.Context(), withKindJoined(args), f)
+		},
 	}
 	cmd.Flags().StringVar(&f.pool, "pool", "", "the pool of the new addresses; by default, the pools that the pod names")
 	cmd.Flags().StringVar(&f.ifname, "interface", "", "the interface to renumber, if the pod has several")
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "change nothing, and say what would happen")
+	addDryRunFlag(cmd, &f.dryRun)
 	cmd.Flags().BoolVar(&f.cancel, "cancel", false, "withdraw the pending requests")
+	completeFlag(cmd, "pool", s.completeNames(pools))
 	return cmd
 }
 
@@ -127,9 +133,10 @@ func noteLeftPools(inputs *why.PoolChoiceInputs, kept []keptAddress) (notes []st
 func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg string, f renumberFlags) (kept []keptAddress, err error) {
 	kind, name, hasKind := strings.Cut(arg, "/")
 	addr, isAddr := parseAddress(arg)
-	isSet := hasKind && slices.Contains([]string{"statefulset", "statefulsets", "sts", "statefulset.apps"}, kind)
+	workload, _ := manifest.FindWorkloadKind(kind)
+	isSet := hasKind && workload.Kind == "StatefulSet"
 	isPool := hasKind && canonicalKind(kind) == "pool"
-	isMachine := hasKind && slices.Contains([]string{"vm", "vmi", "virtualmachine", "virtualmachineinstance"}, kind)
+	isMachine := hasKind && canonicalKind(kind) == machines
 	switch {
 	case isAddr:
 		if namespace, err = r.NamespaceKeepingAddress(ctx, addr); err != nil {
@@ -394,13 +401,16 @@ func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools 
 	if len(lines) == 0 {
 		lines = []string{"No request is pending."}
 	}
+	if f.dryRun == dryRunClient {
+		clear(patches)
+	}
 	for pool, annotations := range patches {
-		if err := r.PatchPoolAnnotations(ctx, pool, annotations, f.dryRun); err != nil {
+		if err := r.PatchPoolAnnotations(ctx, pool, annotations, f.dryRun.isSet()); err != nil {
 			return err
 		}
 	}
 	switch {
-	case f.dryRun:
+	case f.dryRun.isSet():
 		lines = append(lines, "Nothing was changed (dry run).")
 	case len(restarts) == 1:
 		lines = append(lines, "Nothing was restarted. To restart now:", restarts[0])

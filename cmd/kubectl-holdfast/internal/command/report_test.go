@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 func TestReportHasEveryRecordAndNoSecret(t *testing.T) {
@@ -20,6 +21,11 @@ func TestReportHasEveryRecordAndNoSecret(t *testing.T) {
 	c.pool("report", v2beta1.IPPoolSpec{Subnet: "10.70.0.0/16", IPs: v2beta1.Ranges{"10.70.0.16-10.70.0.40"}})
 	a := c.node("report-a")
 	c.agentPod("report-silent", "/nowhere/s")
+	c.daemonPod("multus", "multus", a.name)
+	apitest.InstallNetworks(t, c.config)
+	c.apply(`{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {namespace: report, name: lan},
+  spec: {config: '{"type": "other", "password": "hunter2"}'}}`)
+	c.apply(spiderDocument("SpiderMultusConfig", "namespace: report, name: custom", `cniType: custom, customCNI: '{"type": "other", "token": "hunter2"}'`))
 	addr := a.add(c.pod("front", a.name, "", "report"))
 	secret := podSpec(a.name)
 	secret.Containers[0].Env = []corev1.EnvVar{{Name: "PASSWORD", Value: "hunter2"}}
@@ -47,6 +53,8 @@ func TestReportHasEveryRecordAndNoSecret(t *testing.T) {
 		"agents/report-a/agent.log":  "a line of the log",
 		"objects/spidersubnets.json": "[",
 		"objects/ipblocks.json":      "report-a", "objects/spiderippools.json": "10.70.0.16", "objects/pods.json": `"secret"`,
+		"multus/report-a/multus.log": "a line of the log", "agents/report-a/network.json": "ens192", "status.json": `"controller"`,
+		"objects/network-attachment-definitions.json": `"type": "other"`,
 		"check.json": "findings", "version.txt": "test", "missing.txt": "agents/report-silent/journal.json",
 	} {
 		if !strings.Contains(files[name], has) {

@@ -8,24 +8,28 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/transport"
+	"k8s.io/klog/v2"
+	"k8s.io/klog/v2/textlogger"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// These are the exit codes. Only `kubectl holdfast check` uses exitAuditIncomplete: it means that some records
-// could not be read. The package takeover has the codes of `kubectl holdfast takeover`.
+// These are the exit codes. Only check, status and try use exitIncomplete: it means that they could not see all that
+// they judge. The package takeover has the codes of `kubectl holdfast takeover`.
 const (
-	exitOK              = 0
-	exitFailed          = 1
-	exitAuditIncomplete = 2
+	exitOK         = 0
+	exitFailed     = 1
+	exitIncomplete = 2
 )
 
 // exitError is an error that sets the exit code. Its err is nil if the output has already explained the
@@ -45,6 +49,9 @@ func (e *exitError) Error() string {
 // Run runs a command line, without the program's name, and returns the exit code.
 func Run(ctx context.Context, version string, args []string, streams genericiooptions.IOStreams) int {
 	root := newRootCommand(version, streams)
+	if slices.Equal(args, []string{"-v"}) { // Without a level, it is short for --version.
+		args = []string{"--version"}
+	}
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
@@ -65,6 +72,8 @@ type cliSession struct {
 	flags         *genericclioptions.ConfigFlags
 	output        string
 	allNamespaces bool
+	noHeaders     bool
+	verbosity     int
 }
 
 func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.Command {
@@ -82,6 +91,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 		CompletionOptions:          cobra.CompletionOptions{DisableDefaultCmd: true},
 		Args:                       cobra.ArbitraryArgs,
 		SuggestionsMinimumDistance: 2,
+		PersistentPreRunE:          s.prepare,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cmd.Help()
@@ -97,6 +107,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	})
 	s.addConnectionFlags(root)
 	root.AddCommand(
+		s.newStatusCommand(version), s.newTryCommand(),
 		s.newShowAddressesCommand(), s.newFreeAddressesCommand(), s.newPoolPartsCommand(), s.newExplainPoolChoiceCommand(),
 		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newRenumberCommand(), s.newExportCommand(),
 		s.newTakeoverCommand(), s.newBugReportCommand(version),
@@ -104,18 +115,34 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	return root
 }
 
-// addConnectionFlags adds kubectl's connection flags. The help shows only the most common flags.
-func (s *cliSession) addConnectionFlags(root *cobra.Command) {
-	flags := root.PersistentFlags()
-	s.flags.AddFlags(flags)
-	flags.VisitAll(func(f *pflag.Flag) {
-		f.Hidden = !slices.Contains([]string{"namespace", "context", "kubeconfig"}, f.Name)
-	})
-	for name, complete := range map[string]shellCompletionFunc{"namespace": s.completeNamespaces, "context": s.completeKubeconfigContexts} {
-		if err := root.RegisterFlagCompletionFunc(name, complete); err != nil {
-			panic(err) // The flag does not exist, which is a bug in this file.
-		}
+// prepare runs before each command. It refuses an unknown output format before the cluster is asked, and directs the log of
+// client-go, which only the flag -v turns on.
+func (s *cliSession) prepare(cmd *cobra.Command, _ []string) error {
+	log := klog.Logger{}
+	if s.verbosity > 0 {
+		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(&serialWriter{out: s.ErrOut})))
 	}
+	cmd.SetContext(klog.NewContext(cmd.Context(), log))
+	_, err := s.objectPrinter()
+	if err != nil && slices.Contains([]string{"check", "status", "try"}, cmd.Name()) {
+		return &exitError{exitIncomplete, err}
+	}
+	return err
+}
+
+// withKindJoined rewrites kubectl's form KIND NAME... as KIND/NAME....
+func withKindJoined(args []string) []string {
+	if len(args) < 2 {
+		return args
+	}
+	if _, isWorkload := manifest.FindWorkloadKind(args[0]); !isWorkload && canonicalKind(args[0]) == "" {
+		return args
+	}
+	var joined []string
+	for _, name := range args[1:] {
+		joined = append(joined, args[0]+"/"+name)
+	}
+	return joined
 }
 
 func unknownCommandError(root *cobra.Command, name string) error {
@@ -128,11 +155,11 @@ func unknownCommandError(root *cobra.Command, name string) error {
 // requireArgs returns a validator for the number of arguments. Its errors show example as a correct argument.
 func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		switch {
+		switch args = withKindJoined(args); {
 		case len(args) < least:
 			return fmt.Errorf("the argument is missing: type for example %s %s", cmd.CommandPath(), example)
 		case len(args) > most:
-			return fmt.Errorf("there are %d arguments too many (%s): type for example %s %s", len(args)-most, strings.Join(args[most:], " "), cmd.CommandPath(), example)
+			return fmt.Errorf("there are too many arguments (%s): type for example %s %s", strings.Join(args[most:], " "), cmd.CommandPath(), example)
 		}
 		return nil
 	}
@@ -143,6 +170,12 @@ func (s *cliSession) restConfig() (*rest.Config, error) {
 	config, err := s.flags.ToRESTConfig()
 	if err != nil {
 		return nil, fmt.Errorf("there is no cluster to ask: set KUBECONFIG or --kubeconfig: %w", err)
+	}
+	if s.verbosity > 0 {
+		config = rest.CopyConfig(config)
+		config.Wrap(func(next http.RoundTripper) http.RoundTripper {
+			return transport.NewDebuggingRoundTripper(next, transport.DebugByContext)
+		})
 	}
 	return config, nil
 }

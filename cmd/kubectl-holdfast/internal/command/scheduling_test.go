@@ -35,7 +35,7 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 		code, out, errOut := c.pipe(stdin, strings.Fields(args)...)
 		t.Logf("$ kubectl holdfast %s\n%s", args, out)
 		for _, text := range texts {
-			if code != wantCode || !strings.Contains(out, text) {
+			if code != wantCode || !strings.Contains(strings.ReplaceAll(out, "\n    ", " "), text) {
 				t.Errorf("exit code %d, want %d and %q: %s", code, wantCode, text, errOut)
 			}
 		}

@@ -14,17 +14,18 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
 func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	var withHistory bool
 	cmd := &cobra.Command{
-		Use:   "show ADDRESS | pod/NAME | pool/NAME | subnet/NAME | node/NAME | subnets",
+		Use:   "show ADDRESS | pod/NAME | sts/NAME | pool/NAME | subnet/NAME | node/NAME | pools | subnets",
 		Short: "Show which pod has an address, since when, and what keeps it",
 		Long: "Show which pod has an address, since when, on which node and interface, and what keeps it from other pods.\n" +
 			"For an address, also show the pods that had it before, as far as the agents remember them.\n" +
-			"For a pod, a pool or a node, show all of its addresses. For a subnet, show its pools and what is left.\n" +
+			"For a pod, a workload, a pool or a node, show all of its addresses. For a subnet, show its pools and what is left.\n" +
 			"A name needs no kind if only one object has it.",
 		Example: `  # Who has this address, and who had it before?
   kubectl holdfast show 10.6.168.101
@@ -35,18 +36,20 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
   # What a node holds for its next pods, in use and in cool-down, as JSON
   kubectl holdfast show node/worker-1 -o json`,
 		Args:              requireArgs(1, 1, "10.6.168.101"),
-		ValidArgsFunction: s.completeShowArgument,
+		ValidArgsFunction: onlyFirst(s.completeSubject(append(workloadKinds(), pods, machines, pools, subnets, nodes), []string{pods, pools, subnets, nodes})),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.objectPrinter(); err != nil {
-				return err
-			}
-			return s.showArgument(cmd.Context(), args[0], withHistory && s.output != "name")
+			return s.showArgument(cmd.Context(), withKindJoined(args)[0], withHistory && s.showsHistory())
 		},
 	}
-	s.addOutputFlag(cmd)
+	s.addOutputFlags(cmd)
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces")
 	cmd.Flags().BoolVar(&withHistory, "history", true, "ask every agent for the last holders of an address")
 	return cmd
+}
+
+// showsHistory reports whether the output has room for the history. Scripts that ask for lines expect only addresses.
+func (s *cliSession) showsHistory() bool {
+	return s.output != "name" && !s.noHeaders && !strings.HasPrefix(s.output, "custom-columns")
 }
 
 // showArgument answers `kubectl holdfast show`. The argument is an IP address, or the name of a pod, pool, subnet
@@ -54,10 +57,11 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 func (s *cliSession) showArgument(ctx context.Context, text string, withHistory bool) error {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
-	unknownKind := !isAddr && hasKind && canonicalKind(kind) == ""
+	workload, isWorkload := manifest.FindWorkloadKind(kind)
+	unknownKind := !isAddr && hasKind && !isWorkload && canonicalKind(kind) == ""
 	missingName := hasKind && name == ""
 	if unknownKind || missingName {
-		return fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME, subnet/NAME or node/NAME: name the namespace of a pod with -n", text)
+		return fmt.Errorf("%q is no address, and no pod/NAME, sts/NAME, pool/NAME, subnet/NAME or node/NAME: name the namespace of a pod with -n", text)
 	}
 	r, err := s.newClusterReader()
 	if err != nil {
@@ -79,6 +83,10 @@ func (s *cliSession) showArgument(ctx context.Context, text string, withHistory 
 		records, history, err = findRecordsAndHistory(ctx, r, addr, namespace)
 	case isAddr:
 		records, err = requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
+	case isWorkload && hasKind:
+		records, err = r.RecordsOfWorkload(ctx, workload, namespace, name)
+	case kind == pools && name == "":
+		return s.showAllPools(ctx, r)
 	case kind == "subnet" && name == "":
 		return s.showAllSubnets(ctx, r)
 	case kind == "subnet":
@@ -144,8 +152,8 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 	return records, nil
 }
 
-// canonicalKind maps kubectl's names and short names of a kind to "pod", "pool", "subnet" or "node". It returns
-// "" for other kinds.
+// canonicalKind maps kubectl's names and short names of a kind to "pod", "vm", "pool", "subnet" or "node". It
+// returns "" for other kinds.
 func canonicalKind(text string) string {
 	switch strings.ToLower(text) {
 	case "pod", "pods", "po", "se", "spiderendpoint", "spiderendpoints":
@@ -154,6 +162,8 @@ func canonicalKind(text string) string {
 		return "pool"
 	case "subnet", "subnets", "ss", "spidersubnet", "spidersubnets":
 		return "subnet"
+	case "vm", "vms", "vmi", "virtualmachine", "virtualmachines", "virtualmachineinstance":
+		return "vm"
 	case "node", "nodes", "no":
 		return "node"
 	}
@@ -162,7 +172,7 @@ func canonicalKind(text string) string {
 
 func findRecordsByKindAndName(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.AddressRecords, error) {
 	switch kind {
-	case "pod":
+	case "pod", "vm":
 		return r.RecordsOfPod(ctx, namespace, name)
 	case "pool":
 		found, _, err := r.RecordsOfPool(ctx, name, true)
@@ -172,8 +182,8 @@ func findRecordsByKindAndName(ctx context.Context, r *reader.Reader, kind, names
 }
 
 // findKindOfName returns the kind of the object that a word names. It fails if no such object exists, or if objects
-// of several kinds have the name. A subnet counts only if no pod, pool or node has its name, and the word "subnets"
-// then gives an empty name.
+// of several kinds have the name. A subnet counts only if no pod, pool or node has its name, and the words "subnets"
+// and "pools" then give an empty name.
 func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word string) (kind, name string, err error) {
 	kinds, err := r.KindsWithObjectNamed(ctx, namespace, word)
 	switch {
@@ -185,8 +195,8 @@ func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word strin
 		return "", "", fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], word, kinds[0], word)
 	case r.HasSubnet(ctx, word):
 		return "subnet", word, nil
-	case canonicalKind(word) == "subnet":
-		return "subnet", "", nil
+	case canonicalKind(word) == subnets, canonicalKind(word) == pools:
+		return canonicalKind(word), "", nil
 	case strings.Trim(word, "0123456789.") == "" || strings.Contains(word, ":"):
 		return "", "", fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", word)
 	case namespace == "":
@@ -200,7 +210,7 @@ func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word strin
 func addressListOutput(records *reader.AddressRecords, history *inventory.AddressHistory, now time.Time) commandOutput {
 	addrs := records.DescribeAddresses(records.Addresses...)
 	a := commandOutput{
-		kind: "AddressList",
+		kind: "AddressList", items: "addresses",
 		fields: struct {
 			Addresses []inventory.AddressDescription `json:"addresses"`
 			History   *inventory.AddressHistory      `json:"history,omitempty"`

@@ -117,7 +117,7 @@ func TestBadInputGetsOneSentence(t *testing.T) {
 		{"show node/nothing", "there is no node nothing"},
 		{"show nothing", "name the namespace with -n"},
 		{"show bad/web-0", "name the namespace of a pod with -n"},
-		{"show 10.6.0.1 -o table", "type -o json, yaml, name or wide"},
+		{"show 10.6.0.1 -o table", "type -o json, yaml, name, wide"},
 		{"show --bogus", "see kubectl holdfast show --help"},
 		{"shwo 10.6.0.1", "did you mean kubectl holdfast show?"},
 	} {

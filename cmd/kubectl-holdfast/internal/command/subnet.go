@@ -26,7 +26,7 @@ func (s *cliSession) showSubnet(ctx context.Context, r *reader.Reader, name stri
 // subnetOutput builds a table with a row for each pool, a row for each shortage, and a row for what is left.
 func subnetOutput(d inventory.SubnetDescription, warnings []string) commandOutput {
 	a := commandOutput{
-		kind: "SubnetPools",
+		kind: "SubnetPools", items: "pools",
 		fields: struct {
 			inventory.SubnetDescription
 			Missing []string `json:"missing,omitempty"`
@@ -52,7 +52,7 @@ func (s *cliSession) showAllSubnets(ctx context.Context, r *reader.Reader) error
 		return err
 	}
 	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
-	a := commandOutput{kind: "SubnetList", columns: []tableColumn{{name: "SUBNET"}, {name: "NETWORK"}, {name: "SIZE"}, {name: "IN POOLS"}, {name: "FREE"}}}
+	a := commandOutput{kind: "SubnetList", items: "subnets", columns: []tableColumn{{name: "SUBNET"}, {name: "NETWORK"}, {name: "SIZE"}, {name: "IN POOLS"}, {name: "FREE"}}}
 	summaries := []inventory.SubnetSummary{}
 	for _, name := range slices.Sorted(maps.Keys(found.View.Subnets)) {
 		sum := inventory.SummarizeSubnet(found.View, name)

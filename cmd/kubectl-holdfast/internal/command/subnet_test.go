@@ -72,17 +72,6 @@ func subnetDocument(name string, n, last int, more string) string {
 	return spiderDocument("SpiderSubnet", "name: "+name, fmt.Sprintf("subnet: 10.159.%d.0/24, ips: [10.159.%[1]d.10-10.159.%[1]d.%[2]d], %s", n, last, more))
 }
 
-// says runs a command line, and wants an exit code and some texts in either output. It returns both outputs.
-func (c *subnetCluster) says(line string, wantCode int, texts ...string) string {
-	c.Helper()
-	code, out, errOut := c.run(strings.Fields(line)...)
-	printed := strings.Join(strings.Fields(out+errOut), " ")
-	if code != wantCode || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(printed, text) }) {
-		c.Errorf("%s: exit code %d, want %d and %q:\n%s%s", line, code, wantCode, texts, out, errOut)
-	}
-	return printed
-}
-
 // findings returns the findings of check about subnets, and what it could not read.
 func (c *subnetCluster) findings() string {
 	c.Helper()
@@ -172,8 +161,8 @@ const workloadLists = `/v1/(namespaces/[^/]+/)?(deployments|replicasets|daemonse
 
 func askWithoutSubnet(c *subnetCluster) {
 	requests := c.intercept(workloadLists, 0)
-	c.says("why web-7d9-a", 1, "SpiderSubnet subnets-lan does not exist")
-	c.says("why deploy/web", 1, "SpiderSubnet subnets-lan does not exist")
+	c.says("why -o wide web-7d9-a", 1, "SpiderSubnet subnets-lan does not exist")
+	c.says("why -o wide deploy/web", 1, "SpiderSubnet subnets-lan does not exist")
 	c.says("show subnets", 0, "There are no SpiderSubnets.")
 	c.says("show subnet/subnets-lan", 1, "there is no subnet subnets-lan")
 	if c.findings(); requests.Load() > 0 {
@@ -207,11 +196,11 @@ func predictPools(c *subnetCluster) {
 func explainAutomaticPool(c *subnetCluster) {
 	c.create(subnetDocument("subnets-lan", 0, 19, ""))
 	for _, subject := range []string{"web-7d9-a", "deployment/web"} {
-		c.says("why "+subject, 1, "the controller has yet to create pool auto4-web-eth0-", "no controller is running")
+		c.says("why -o wide "+subject, 1, "the controller has yet to create pool auto4-web-eth0-", "no controller is running")
 	}
 	c.webPool = c.createAutomaticPool("Deployment", "web")
 	for _, subject := range []string{"web-7d9-a", "deployments.apps/web"} {
-		c.says("why "+subject, 0, "eth0 1 "+c.webPool+" 3 can be used", "Deployment subnets/web has 10.159.0.10-10.159.0.12 from SpiderSubnet subnets-lan")
+		c.says("why -o wide "+subject, 0, "eth0 1 "+c.webPool+" 3 can be used", "Deployment subnets/web has 10.159.0.10-10.159.0.12 from SpiderSubnet subnets-lan")
 	}
 	c.judges([]string{workloadDocument("Deployment", "web", 4, namesSubnet("subnets-lan"))}, 0, "would add 10.159.0.13-10.159.0.14 to pool "+c.webPool)
 }
@@ -236,7 +225,8 @@ func divideSubnet(c *subnetCluster) {
 	c.says("show 10.159.0.13 --history=false", 1, "is in SpiderSubnet subnets-lan, and in no pool")
 	c.says("show pool/"+c.webPool, 0, "automatic pool of Deployment subnets/web, from SpiderSubnet subnets-lan")
 	c.says("__complete show subnet/subnets-", 0, "subnet/subnets-lan")
-	c.says("__complete free subnet", 0, "subnet/subnets-lan subnets-by-hand")
+	c.says("__complete free subnet", 0, "subnet/ subnets-by-hand")
+	c.says("__complete free subnet/", 0, "subnet/subnets-lan")
 }
 
 func (c *subnetCluster) createPinnedBlock(text, pod string) {
@@ -301,7 +291,7 @@ func askWithLess(c *subnetCluster) {
 		status int
 	}{{"/spidersubnets$", http.StatusNotFound}, {"/spidersubnets$", http.StatusForbidden}, {workloadLists, http.StatusForbidden}} {
 		c.intercept(test.path, test.status)
-		c.says("why web-7d9-a", 0, "eth0 1 "+c.webPool+" 3 can be used")
+		c.says("why -o wide web-7d9-a", 0, "eth0 1 "+c.webPool+" 3 can be used")
 		c.says("export -n subnets", 0, "name: subnets-by-hand")
 		c.judges([]string{workloadDocument("Deployment", "plain", 1, namesPool("subnets-by-hand"))}, 0, "can be used")
 		if got := c.findings(); got != "" {
@@ -317,7 +307,7 @@ func askWithLess(c *subnetCluster) {
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.Cleanup(func() { c.must(settings.Delete(context.Background(), "subnets", metav1.DeleteOptions{})) })
-	c.says("why web-7d9-a", 1, "Auto-Pool feature is disabled")
+	c.says("why -o wide web-7d9-a", 1, "Auto-Pool feature is disabled")
 	if got := c.findings(); got != "" {
 		c.Errorf("the settings of an earlier release give findings about subnets:\n%s", got)
 	}

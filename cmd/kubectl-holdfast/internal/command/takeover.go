@@ -12,6 +12,7 @@ import (
 
 func (s *cliSession) newTakeoverCommand() *cobra.Command {
 	var options takeover.Options
+	var dry dryRun
 	valuesPath, format := "", "table"
 	cmd := &cobra.Command{
 		Use:   "takeover",
@@ -26,6 +27,7 @@ func (s *cliSession) newTakeoverCommand() *cobra.Command {
   kubectl holdfast takeover`,
 		Args: requireArgs(0, 0, "--dry-run"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			options.DryRun = dry.isSet()
 			code, err := s.runTakeover(cmd.Context(), options, valuesPath, format)
 			if err != nil {
 				return &exitError{takeover.ExitReviewIncomplete, err}
@@ -37,11 +39,12 @@ func (s *cliSession) newTakeoverCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&options.DryRun, "dry-run", false, "change nothing")
+	addDryRunFlag(cmd, &dry)
 	flags.BoolVar(&options.Back, "back", false, "prepare the cluster for Spiderpool in place of Holdfast")
 	flags.BoolVar(&options.DropUnknownFields, "drop-unknown-fields", false, "replace the CRDs although that loses the fields which --dry-run names")
 	flags.StringVar(&valuesPath, "values", "", "`path` of a values file of Spiderpool's chart, to be judged for Holdfast's")
 	flags.StringVarP(&format, "output", "o", format, "`format`: table or json")
+	completeFlag(cmd, "output", fixedWords("table", "json"))
 	return cmd
 }
 

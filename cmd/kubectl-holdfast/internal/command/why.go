@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,12 +12,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
-	files := manifest.Sources{Stdin: s.In}
+	files, warningsAsErrors := manifest.Sources{Stdin: s.In}, false
 	cmd := &cobra.Command{
 		Use:   "why POD | KIND/NAME | -f FILE",
 		Short: "Show which pools a pod may use, in order, and why not others",
@@ -27,6 +24,7 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 			"refused and for what reason, and why the pod has the address that it has. For a pod or workload that names\n" +
 			"a subnet, show its automatic pool, or why that is missing or small. With -f, answer as if the files were applied,\n" +
 			"with their subnets, pools, networks, reservations, namespaces and exported addresses. Nothing is written.\n" +
+			"It also asks the nodes for the network's master, and prints the warnings that kubectl apply would print.\n" +
 			"The exit code is 1 if an interface would get no address, a pod would find no node, or an object would be refused.",
 		Example: `  # Why does this pod have this address, or none?
   kubectl holdfast why web-0
@@ -45,24 +43,27 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 			}
 			return requireArgs(1, 1, "web-0")(cmd, args)
 		},
-		ValidArgsFunction: s.completerForKind("pod"),
+		ValidArgsFunction: onlyFirst(s.completeSubject(workloadKinds(), []string{pods})),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.objectPrinter(); err != nil {
-				return err
-			}
-			if len(args) == 0 {
-				return s.explainFiles(cmd.Context(), files)
+			if args = withKindJoined(args); len(args) == 0 {
+				return s.explainFiles(cmd.Context(), files, warningsAsErrors)
 			}
 			word, name, hasKind := strings.Cut(args[0], "/")
 			if kind, ok := manifest.FindWorkloadKind(word); ok && hasKind {
 				return s.explainWorkload(cmd.Context(), kind, name)
 			}
-			return s.explainPoolChoice(cmd.Context(), args[0])
+			if !hasKind {
+				name = word
+			} else if canonicalKind(word) != pods {
+				return fmt.Errorf("%q is no pod and no workload: type for example pod/web-0 or sts/web", args[0])
+			}
+			return s.explainPoolChoice(cmd.Context(), name)
 		},
 	}
-	s.addOutputFlag(cmd)
+	s.addOutputFlags(cmd)
 	cmd.Flags().StringSliceVarP(&files.Names, "filename", "f", nil, "file, directory or URL with workloads, pools and networks; - for the standard input")
 	cmd.Flags().BoolVarP(&files.Recursive, "recursive", "R", false, "read the directories below that of -f too")
+	cmd.Flags().BoolVar(&warningsAsErrors, "warnings-as-errors", false, "exit with code 1 if the API server warns about the files")
 	return cmd
 }
 
@@ -75,7 +76,7 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	pod, err := r.GetPod(ctx, namespace, strings.TrimPrefix(name, "pod/"))
+	pod, err := r.GetPod(ctx, namespace, name)
 	if err != nil {
 		return addNamespaceHint(err)
 	}
@@ -98,21 +99,14 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 			a.Pools, a.Automatic, a.Error = nil, nil, fmt.Sprintf("the pod has ended (%s), and needs no address", pod.Status.Phase)
 		}
 	}
-	if err := s.printWithScheduling(poolChoiceOutput(answers, cluster.Pools), scheduling); err != nil {
+	e := &explanation{Interfaces: answers, Scheduling: scheduling, pools: cluster.Pools}
+	if r.CheckMasters(ctx, answers); !e.fails() {
+		e.Refusal = r.LastRefusal(ctx, pod)
+	}
+	if err := s.printExplanation(e); err != nil {
 		return err
 	}
-	if printMissingRecordWarnings(s.ErrOut, hidden); hasEnded {
-		return nil
-	}
-	if blocksAnyPod(scheduling) {
-		return &exitError{code: exitFailed}
-	}
-	return failIfAnyGetsNoAddress(answers)
-}
-
-// failIfAnyGetsNoAddress returns the error that sets the exit code, if an interface has no address and gets none.
-func failIfAnyGetsNoAddress(answers []why.InterfacePoolChoice) error {
-	if slices.ContainsFunc(answers, func(a why.InterfacePoolChoice) bool { return a.Error != "" && !a.Foreign && len(a.Has) == 0 }) {
+	if s.printWrappedLines("note", hidden); e.fails() && !hasEnded {
 		return &exitError{code: exitFailed}
 	}
 	return nil
@@ -147,88 +141,4 @@ func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluste
 	}
 	cluster.MarkRenumberedAddresses(all)
 	return all, nil
-}
-
-// poolChoiceOutput builds the output of `kubectl holdfast why`. Each row says whether a pod's interface may
-// use one candidate pool.
-func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByName) commandOutput {
-	a := commandOutput{
-		kind:   "PoolReasons",
-		fields: map[string]any{"interfaces": explanations},
-		columns: []tableColumn{
-			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
-			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},
-		},
-	}
-	for _, i := range explanations {
-		nodes := "<any>"
-		if len(i.Nodes) > 0 {
-			nodes = abbreviateList(i.Nodes)
-		}
-		line := func(order, pool, free, text string) {
-			a.rows = append(a.rows, []string{i.Namespace + "/" + i.Pod, i.Name, order, pool, free, text, orNone(i.From), nodes})
-		}
-		if i.Error != "" {
-			line("-", "<none>", "-", i.Error)
-		}
-		for _, lost := range i.Loses {
-			line("-", orNone(lost.Pool), "-", fmt.Sprintf("loses %s: %s", lost.Address, lost.Because))
-		}
-		for _, has := range i.Has {
-			if !slices.ContainsFunc(i.Pools, func(p why.CandidatePool) bool { return p.Name == has.Pool }) {
-				line("-", orNone(has.Pool), "-", has.String())
-			}
-		}
-		for n, p := range i.Pools {
-			if p.Refused != "" {
-				line("-", p.Name, strconv.FormatInt(p.Free, 10), "refused: it "+p.Refused)
-				continue
-			}
-			a.names = append(a.names, "spiderippool/"+p.Name)
-			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), describeUsablePool(&i, &p, pools.IsExhausted(p.Name)))
-		}
-		for _, p := range i.Automatic {
-			if p.Name != "" || i.Error == "" {
-				line("-", orNone(p.Name), "-", describeAutomaticPool(&i, &p))
-			}
-		}
-	}
-	return a
-}
-
-// describeUsablePool returns the column ANSWER of `kubectl holdfast why` for a pool that the interface may
-// use. The text names the interface's address from that pool, or else says whether the pool has addresses
-// left.
-func describeUsablePool(i *why.InterfacePoolChoice, p *why.CandidatePool, exhausted bool) string {
-	for _, has := range i.Has {
-		if has.Pool == p.Name {
-			return has.String()
-		}
-	}
-	if exhausted {
-		return "exhausted"
-	}
-	if p.Free == 0 {
-		return "exhausted, unless a node still holds an address"
-	}
-	return "can be used"
-}
-
-// describeAutomaticPool returns the column ANSWER for the row that says where an automatic pool comes from.
-func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) string {
-	text := fmt.Sprintf("%s has %s from SpiderSubnet %s", p.Application, subnetview.FormatRanges(p.Ranges), p.Subnet)
-	if p.Shortage != "" && !strings.Contains(i.Error, p.Shortage) {
-		text += "; " + p.Shortage
-	}
-	return text
-}
-
-// abbreviateList joins the first few names, and appends the count of the others.
-func abbreviateList(names []string) string {
-	const shown = 3
-	text := strings.Join(names[:min(len(names), shown)], ",")
-	if more := len(names) - shown; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
 }

@@ -30,8 +30,8 @@ func TestWhyNamesEachPoolAndTheReason(t *testing.T) {
 		"why/second|eth0|2|why-room|1|has " + two + ": the pools before this one had no address left when the pod started|" + by,
 		"why/second|eth0|-|why-off|1|refused: it is disabled (spec.disable)|" + by,
 	}
-	c.answers(want, "why", "second")
-	if got := c.ok("why", "pod/first")[1]; !strings.Contains(got, "has "+one+": this pool is the first") {
+	c.answers(want, "why", "second", "-o", "wide")
+	if got := c.ok("why", "pod/first", "-o", "wide")[1]; !strings.Contains(got, "has "+one+": this pool is the first") {
 		t.Errorf("got %s", got)
 	}
 }
@@ -99,10 +99,10 @@ func TestWhyAnswersBeforeAFileIsApplied(t *testing.T) {
 	for name, text := range manifests(t) {
 		path := filepath.Join(t.TempDir(), "shop.yaml")
 		c.must(os.WriteFile(path, []byte(text), 0o600))
-		if got := c.ok("why", "-f", path); len(got) != 2 || got[1] != want {
+		if got := c.ok("why", "-f", path, "-o", "wide"); len(got) != 2 || got[1] != want {
 			t.Errorf("a file, %s: %q, want %s", name, got, want)
 		}
-		code, out, errOut := c.pipe(text, "why", "-f", "-")
+		code, out, errOut := c.pipe(text, "why", "-f", "-", "-o", "wide")
 		if line := strings.Split(out, "\n"); code != 0 || strings.Join(columns(line[1]), "|") != want {
 			t.Errorf("the standard input, %s: %d: %s%s", name, code, out, errOut)
 		}
@@ -133,7 +133,7 @@ func TestWhyTellsNodesApart(t *testing.T) {
 		_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"room": "racks"}}}, metav1.CreateOptions{})
 		c.must(err)
 	}
-	code, out, errOut := c.pipe(twoRacks, "why", "-f", "-")
+	code, out, errOut := c.pipe(twoRacks, "why", "-f", "-", "-o", "wide")
 	for node, says := range map[string]string{
 		"racks-a": "rack-1   5      can be used", "racks-b": "rack-2   5      can be used", "racks-c": "no pool that is named can be used",
 	} {

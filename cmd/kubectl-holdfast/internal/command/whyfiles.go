@@ -14,7 +14,7 @@ const maxMessagesShown = 30
 
 // explainFiles answers `kubectl holdfast why -f`. If an object would be refused, it prints the reasons and no
 // table, because the table would describe a cluster that cannot come about.
-func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources) error {
+func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources, warningsAsErrors bool) error {
 	namespace, err := s.selectedNamespace()
 	if err != nil {
 		return err
@@ -30,7 +30,10 @@ func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources)
 	if err != nil {
 		return s.refuseFiles(files, err)
 	}
-	return s.explainObjects(ctx, r, files)
+	if err = s.explainObjects(ctx, r, files); err == nil && warningsAsErrors && len(files.Warnings()) > 0 {
+		return &exitError{code: exitFailed}
+	}
+	return err
 }
 
 // explainWorkload answers `kubectl holdfast why KIND/NAME` for the next pods of a workload in the cluster.
@@ -59,21 +62,23 @@ func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files
 	if len(explained.Interfaces) == 0 {
 		files.Notes = append(files.Notes, "the files make no pods, and nothing in them was refused")
 	}
-	if err := s.printWithScheduling(poolChoiceOutput(explained.Interfaces, explained.Pools), explained.Scheduling); err != nil {
+	e := &explanation{Interfaces: explained.Interfaces, Scheduling: explained.Scheduling, Warnings: files.Warnings(), pools: explained.Pools}
+	if err := s.printExplanation(e); err != nil {
 		return err
 	}
-	s.printLines("note", files.Notes)
-	if blocksAnyPod(explained.Scheduling) {
+	s.printWrappedLines("warning", e.Warnings)
+	if s.printWrappedLines("note", files.Notes); e.fails() {
 		return &exitError{code: exitFailed}
 	}
-	return failIfAnyGetsNoAddress(explained.Interfaces)
+	return nil
 }
 
 // refuseFiles prints the faults of the files, and returns the error that ends the command. The argument err is
 // an error that kept the files from being judged in full, or nil.
 func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
 	s.printLines("error", files.Faults())
-	s.printLines("note", files.Notes)
+	s.printWrappedLines("warning", files.Warnings())
+	s.printWrappedLines("note", files.Notes)
 	return &exitError{code: exitFailed, err: err}
 }
 
@@ -81,6 +86,20 @@ func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
 func (s *cliSession) printLines(label string, messages []string) {
 	for _, text := range messages[:min(len(messages), maxMessagesShown)] {
 		fmt.Fprintf(s.ErrOut, "%s: %s\n", label, replaceControlChars(text))
+	}
+	if more := len(messages) - maxMessagesShown; more > 0 {
+		fmt.Fprintf(s.ErrOut, "%s: and %d more\n", label, more)
+	}
+}
+
+// printWrappedLines is like printLines, but keeps the lines of the default format within [lineWidth].
+func (s *cliSession) printWrappedLines(label string, messages []string) {
+	if s.output != "" {
+		s.printLines(label, messages)
+		return
+	}
+	for _, text := range messages[:min(len(messages), maxMessagesShown)] {
+		printWrapped(s.ErrOut, label+": ", 2, text)
 	}
 	if more := len(messages) - maxMessagesShown; more > 0 {
 		fmt.Fprintf(s.ErrOut, "%s: and %d more\n", label, more)

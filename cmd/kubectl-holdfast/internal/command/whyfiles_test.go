@@ -25,7 +25,7 @@ import (
 // judges gives documents to `why -f -`, and wants an exit code and some texts in either output.
 func (c *cluster) judges(documents []string, wantCode int, says ...string) {
 	c.Helper()
-	code, out, errOut := c.pipe(strings.Join(documents, "\n---\n"), "why", "-f", "-")
+	code, out, errOut := c.pipe(strings.Join(documents, "\n---\n"), "why", "-f", "-", "-o", "wide")
 	printed := strings.Join(strings.Fields(out+errOut), " ")
 	if code != wantCode || slices.ContainsFunc(says, func(text string) bool { return !strings.Contains(printed, text) }) {
 		c.Errorf("exit code %d, want %d and %q:\n%s%s", code, wantCode, says, out, errOut)
@@ -93,7 +93,7 @@ func TestWhyReadsDirectoriesListsAndURLsTogether(t *testing.T) {
 	server := httptest.NewServer(http.FileServer(http.Dir(dir)))
 	defer server.Close()
 	for _, flags := range [][]string{{"-R", "-f", dir}, {"-f", dir, "-f", server.URL + "/below/pool.json"}} {
-		if got := c.ok(append([]string{"why", "-n", "default"}, flags...)...); len(got) != 2 || !strings.HasPrefix(got[1], "default/web|eth0|1|sources|3|") {
+		if got := c.ok(append([]string{"why", "-n", "default", "-o", "wide"}, flags...)...); len(got) != 2 || !strings.HasPrefix(got[1], "default/web|eth0|1|sources|3|") {
 			t.Errorf("%s: %q", flags, got)
 		}
 	}
@@ -111,7 +111,7 @@ func TestWhyCountsNetworksReservationsAndNamespacesAsApplied(t *testing.T) {
 	definition := "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: lan}\n" + `spec: {config: '{"type":"bridge","ipam":{"type":"host-local"}}'}`
 	reservation := spiderDocument("SpiderReservedIP", "name: applied", "ips: [10.158.2.1-10.158.2.3]")
 	c.judges([]string{web, pool}, 1, "there is no NetworkAttachmentDefinition applied/lan")
-	c.judges([]string{web, pool, config}, 0, "applied 4 can be used default_ipv4_ippool")
+	c.judges([]string{web, pool, config}, 0, "applied 4 can be used the network (ippools")
 	c.judges([]string{web, definition}, 0, "from the plugin host-local")
 	c.judges([]string{web, pool, config, definition}, 0, "from the plugin host-local", "SpiderMultusConfig other has no effect")
 	c.judges([]string{web, pool, config, reservation}, 1, "Deployment applied/web needs 2 more and gets 1")
@@ -261,7 +261,7 @@ func TestWhyLetsTheFilesMoveAddressesBetweenPoolsAlthoughTheWebhookSeesOne(t *te
 	defer func() { c.must(hooks.Delete(t.Context(), "why", metav1.DeleteOptions{})) }()
 	added := poolDocument("webhook-new", 8, 5, 9, "")
 	c.await("the API server asks the webhook", func() bool {
-		_, _, errOut := c.pipe(added+"\n---\n"+poolDocument("webhook-old", 8, 1, 4, ""), "why", "-f", "-")
+		_, _, errOut := c.pipe(added+"\n---\n"+poolDocument("webhook-old", 8, 1, 4, ""), "why", "-f", "-", "-o", "wide")
 		return strings.Contains(errOut, "does not see how the files change other pools")
 	})
 	c.judges([]string{added, poolDocument("webhook-old", 8, 1, 4, "")}, 0)

@@ -113,7 +113,7 @@ func TestWhyTellsOfARenumberingAndAcceptsAnExport(t *testing.T) {
 	n.add(c.pod("db-0", n.name, "db", "moving-old"))
 	c.await("the export has the address", func() bool { return strings.Contains(c.export("-n", "moving"), "10.158.43.1/24") })
 	tells := func(text string, args ...string) bool {
-		return strings.Contains(strings.Join(c.ok(append([]string{"why", "db-0"}, args...)...), "\n"), text)
+		return strings.Contains(strings.Join(c.ok(append([]string{"why", "db-0", "-o", "wide"}, args...)...), "\n"), text)
 	}
 	const pending = "to be replaced by an address of pool moving-new at the next restart"
 	c.ok("renumber", "pod/db-0", "--pool", "moving-new")

@@ -49,6 +49,8 @@ type Object struct {
 	Stored metav1.Object
 	// Faults say why the object would be refused. Each begins with the field, if one is known.
 	Faults []string
+	// Warnings are those that the API server would print for the object.
+	Warnings []string
 
 	// place names the file, the line and the document.
 	place string
@@ -75,6 +77,16 @@ func (f *Files) Faults() (all []string) {
 		}
 		for _, fault := range o.Faults {
 			all = append(all, fmt.Sprintf("%s: %s is invalid: %s", o.place, what, fault))
+		}
+	}
+	return all
+}
+
+// Warnings returns the warnings about all objects, each with its file, document and object.
+func (f *Files) Warnings() (all []string) {
+	for _, o := range f.Objects {
+		for _, warning := range o.Warnings {
+			all = append(all, fmt.Sprintf("%s: %s: %s", o.place, o, warning))
 		}
 	}
 	return all

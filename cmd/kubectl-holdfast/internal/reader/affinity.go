@@ -12,11 +12,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -28,18 +26,17 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 	if !affinity.AwaitsFirstStart(pod) || len(c.Nodes) == 0 {
 		return nil, nil
 	}
-	settings, features := r.loadAffinitySettings(ctx, c)
+	settings, features := r.affinitySettings(ctx)
 	if pod.Spec.NodeName != "" && !features.addsAffinityTo(pod, settings) { // Its successor could go to any node too.
 		return nil, nil
 	}
 	in := r.newAffinityInputs(ctx, c, settings, pod)
 	if id := settings.Keeping.IdentityOf(pod); id.Sticky {
-		switch endpoint, err := r.kinds.Endpoints(pod.Namespace).Get(ctx, id.Name, metav1.GetOptions{}); {
-		case err == nil:
-			in.Endpoint = endpoint
-		case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err): // [Reader.AddCurrentAddresses] warns about missing rights.
+		endpoints, err := r.endpoints(ctx, pod.Namespace, named(id.Name))
+		if err != nil && !apierrors.IsForbidden(err) { // [Reader.AddCurrentAddresses] warns about missing rights.
 			return nil, r.explainAPIError("SpiderEndpoint "+id.Name, err)
 		}
+		in.Endpoint = byName(endpoints)[id.Name]
 	}
 	if e, matters := explainAffinity(in, pod); matters {
 		return []affinity.Explanation{e}, nil
@@ -60,11 +57,7 @@ func explainAffinity(in *affinity.Inputs, pod *corev1.Pod) (e affinity.Explanati
 // would add. Each workload has at most one explanation, preferably about a blocked pod. The
 // SpiderEndpoints of the workloads' namespaces must have been listed.
 func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
-	var settings affinity.Settings
-	var features schedulingFeatures
-	if slices.ContainsFunc(workloads, func(w *why.Workload) bool { return affinity.Applies(w.Pods[0]) }) {
-		settings, features = l.loadAffinitySettings(ctx, c)
-	}
+	settings, features := l.affinitySettings(ctx)
 	byWorkload := map[*why.Workload]affinity.Explanation{}
 	plan := c.NewPlan(workloads, func(w *why.Workload, pod *corev1.Pod) {
 		if !affinity.Applies(pod) || len(c.Nodes) == 0 {
@@ -140,21 +133,10 @@ func (f schedulingFeatures) describeRepair(w *why.Workload, pod *corev1.Pod) str
 	return "Holdfast then replaces it"
 }
 
-// loadAffinitySettings reads the settings that a pod's node affinity depends on. If they cannot be read, the result
-// has the defaults and no features.
-func (r *Reader) loadAffinitySettings(ctx context.Context, c *why.PoolChoiceInputs) (affinity.Settings, schedulingFeatures) {
-	stored := struct {
-		EnableKubevirtStaticIP bool                          `json:"enableKubevirtStaticIP"`
-		StableOwners           *identity.StablePodOwnerKinds `json:"stableOwners"`
-		schedulingFeatures
-	}{EnableKubevirtStaticIP: true}
-	// [Reader.LoadPoolChoiceInputs] has already warned about settings that cannot be read.
-	files, _, _ := r.readChartConfigMapFiles(ctx)
-	for _, file := range []string{"conf.yml", "settings.yml", "scheduling.yml"} {
-		_ = yaml.Unmarshal([]byte(files[file]), &stored)
-	}
-	keeping := identity.NewRules(c.Settings.EnableStatefulSet, stored.EnableKubevirtStaticIP, stored.StableOwners)
-	return affinity.Settings{AgentSettings: c.Settings, Keeping: keeping}, stored.schedulingFeatures
+// affinitySettings returns the settings that a pod's node affinity depends on.
+func (r *Reader) affinitySettings(ctx context.Context) (affinity.Settings, schedulingFeatures) {
+	s, _ := r.settings(ctx) // [Reader.LoadPoolChoiceInputs] has already warned about settings that cannot be read.
+	return s.Settings, s.features
 }
 
 // newAffinityInputs returns the objects that decide a pod's node affinity, except its SpiderEndpoint.

@@ -8,57 +8,80 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/streaming/pkg/httpstream"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
 )
 
 const (
-	// agentSelector is the label selector for the agent pods that the chart creates.
-	agentSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=agent"
-	// agentContainer is the name of the agent's container, and cliPathInAgentContainer is the operator's CLI
-	// inside it.
-	agentContainer          = "agent"
-	cliPathInAgentContainer = "/usr/local/bin/holdfast"
+	// chartSelector selects the objects of the chart, and the other two the pods of its daemons.
+	chartSelector      = "app.kubernetes.io/name=holdfast"
+	agentSelector      = chartSelector + ",app.kubernetes.io/component=agent"
+	controllerSelector = chartSelector + ",app.kubernetes.io/component=controller"
+	// AgentContainer is the name of the agent's container.
+	AgentContainer = "agent"
+	// ImageCLI is the path of the command holdfast in Holdfast's image.
+	ImageCLI = "/usr/local/bin/holdfast"
 	// defaultAgentNamespace is searched for agents if the operator may not list pods in all namespaces.
 	defaultAgentNamespace = "kube-system"
 	// SingleAgentTimeout is how long an agent may take to answer, and AllAgentsTimeout how long all agents
-	// together may take.
+	// together may take. kubectl's flag --request-timeout replaces the first, and scales the second.
 	SingleAgentTimeout = 5 * time.Second
-	AllAgentsTimeout   = 10 * time.Second
+	AllAgentsTimeout   = 2 * SingleAgentTimeout
 	// maxConcurrentAgentQueries limits how many agents are queried in parallel. The limit is high, because an
 	// agent that does not answer occupies a slot until the timeout.
 	maxConcurrentAgentQueries = 200
 )
 
+func (r *Reader) agentTimeout() time.Duration { return cmp.Or(r.config.Timeout, SingleAgentTimeout) }
+
+// chartPods returns the pods of the chart that two selectors select.
+func (r *Reader) chartPods(ctx context.Context, fields, labels string) ([]*corev1.Pod, error) {
+	pods, err := r.pods(ctx, metav1.NamespaceAll, fields, labels)
+	if apierrors.IsForbidden(err) {
+		pods, err = r.pods(ctx, defaultAgentNamespace, fields, labels)
+	}
+	return pods, err
+}
+
 // AgentPodsByNode returns the agent pods by node name. If node is not empty, it returns only that node's agent.
 func (r *Reader) AgentPodsByNode(ctx context.Context, node string) (map[string]*corev1.Pod, error) {
-	o := metav1.ListOptions{LabelSelector: agentSelector}
-	if node != "" {
-		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", node).String()
-	}
-	list, err := r.kube.Pods(metav1.NamespaceAll).List(ctx, o)
-	if apierrors.IsForbidden(err) {
-		list, err = r.kube.Pods(defaultAgentNamespace).List(ctx, o)
-	}
+	all, err := r.chartPods(ctx, field("spec.nodeName", node), agentSelector)
 	if err != nil {
 		return nil, r.explainAPIError("the pods of Holdfast's agents", err)
 	}
 	pods := map[string]*corev1.Pod{}
-	for i := range list.Items {
-		if p := &list.Items[i]; p.DeletionTimestamp == nil || pods[p.Spec.NodeName] == nil {
+	for _, p := range all {
+		if p.DeletionTimestamp == nil || pods[p.Spec.NodeName] == nil {
 			pods[p.Spec.NodeName] = p
 		}
 	}
 	return pods, nil
+}
+
+// forEachAgent calls ask for many agents at a time, with a context that limits the time of all calls together.
+func (r *Reader) forEachAgent(ctx context.Context, agents []*corev1.Pod, ask func(context.Context, *corev1.Pod)) {
+	ctx, cancel := context.WithTimeout(ctx, r.agentTimeout()*(AllAgentsTimeout/SingleAgentTimeout))
+	defer cancel()
+	var calls errgroup.Group
+	calls.SetLimit(maxConcurrentAgentQueries)
+	for _, agent := range agents {
+		calls.Go(func() error {
+			ask(ctx, agent)
+			return nil
+		})
+	}
+	_ = calls.Wait() // No call returns an error.
 }
 
 // FetchJournal returns the journal of an agent.
@@ -74,37 +97,67 @@ func (r *Reader) FetchJournal(ctx context.Context, agent *corev1.Pod) ([]invento
 	return entries, nil
 }
 
-// RunCLIInAgentPod runs a subcommand of `holdfast` in an agent's container, and returns its output.
+// RunCLIInAgentPod runs a subcommand of `holdfast` that talks to the agent, and returns its output.
 func (r *Reader) RunCLIInAgentPod(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, SingleAgentTimeout)
+	return r.runBesideAgent(ctx, agent, AgentContainer, slices.Concat(command[:1], agentSocketFlag(agent), command[1:])...)
+}
+
+// describeNode returns the links of an agent's node.
+func (r *Reader) describeNode(ctx context.Context, agent *corev1.Pod) (nodeinfo.Links, error) {
+	var node nodeinfo.Node
+	text, err := r.runBesideAgent(ctx, agent, AgentContainer, "describe-node", "--links")
+	if err == nil {
+		err = json.Unmarshal(text, &node)
+	}
+	return node.Links, err
+}
+
+// runBesideAgent runs a subcommand of `holdfast` in a container of an agent's pod, and returns its output.
+func (r *Reader) runBesideAgent(ctx context.Context, agent *corev1.Pod, container string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.agentTimeout())
 	defer cancel()
-	args := append([]string{cliPathInAgentContainer, command[0]}, agentSocketFlag(agent)...)
-	var out, errOut bytes.Buffer
-	err := r.execInPod(ctx, agent, append(args, command[1:]...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
+	out, err := r.RunCLI(ctx, agent, container, args...)
 	node := agent.Spec.NodeName
 	switch {
 	case err == nil:
-		return out.Bytes(), nil
+		return out, nil
 	case apierrors.IsForbidden(err):
 		return nil, &forbiddenError{fmt.Sprintf("the journals of agents (it takes the right to exec into pods of %s)", agent.Namespace)}
 	case ctx.Err() != nil:
-		return nil, &agentTimeoutError{node}
+		return nil, &agentTimeoutError{node, r.agentTimeout()}
 	}
-	return nil, fmt.Errorf("the agent of node %s does not answer: %s", node, collapseWhitespace(cmp.Or(errOut.String(), err.Error())))
+	return nil, fmt.Errorf("the agent of node %s does not answer: %w", node, err)
+}
+
+// RunCLI runs a subcommand of `holdfast` in a container that has Holdfast's image, and returns its output. If the
+// command fails, the error is what it has printed.
+func (r *Reader) RunCLI(ctx context.Context, pod *corev1.Pod, container string, args ...string) ([]byte, error) {
+	var out, errOut bytes.Buffer
+	err := r.execInPod(ctx, pod, container, append([]string{ImageCLI}, args...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
+	switch {
+	case err == nil:
+		return out.Bytes(), nil
+	case ctx.Err() == nil && errOut.Len() > 0:
+		return nil, errors.New(collapseWhitespace(errOut.String()))
+	}
+	return nil, err
 }
 
 // agentTimeoutError means that an agent does not answer in time.
-type agentTimeoutError struct{ node string }
+type agentTimeoutError struct {
+	node  string
+	after time.Duration
+}
 
 func (e *agentTimeoutError) Error() string {
-	return fmt.Sprintf("the agent of node %s does not answer within %s", e.node, SingleAgentTimeout)
+	return fmt.Sprintf("the agent of node %s does not answer within %s, which --request-timeout extends", e.node, e.after)
 }
 
 // agentSocketFlag returns the agent's --socket argument, or nil if the agent uses the default socket.
 func agentSocketFlag(agent *corev1.Pod) []string {
 	for _, c := range agent.Spec.Containers {
 		for _, arg := range c.Args {
-			if c.Name == agentContainer && strings.HasPrefix(arg, "--socket=") {
+			if c.Name == AgentContainer && strings.HasPrefix(arg, "--socket=") {
 				return []string{arg}
 			}
 		}
@@ -112,10 +165,10 @@ func agentSocketFlag(agent *corev1.Pod) []string {
 	return nil
 }
 
-// execInPod runs a command in an agent's pod, as `kubectl exec` does.
-func (r *Reader) execInPod(ctx context.Context, agent *corev1.Pod, command []string, streams remotecommand.StreamOptions) error {
-	request := r.kube.REST().Post().AbsPath("/api/v1/namespaces", agent.Namespace, "pods", agent.Name, "exec").
-		Param("container", agentContainer).Param("stdout", "true").Param("stderr", "true")
+// execInPod runs a command in a container, as `kubectl exec` does.
+func (r *Reader) execInPod(ctx context.Context, pod *corev1.Pod, container string, command []string, streams remotecommand.StreamOptions) error {
+	request := r.kube.REST().Post().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "exec").
+		Param("container", container).Param("stdout", "true").Param("stderr", "true")
 	for _, word := range command {
 		request.Param("command", word)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,6 +38,7 @@ func (r *Reader) DryRun(ctx context.Context, files *manifest.Files) error {
 	}
 	byReason := map[string][]*manifest.Object{}
 	for i, reason := range unchecked {
+		dropWarningsAboutOwnPools(files, objects[i])
 		if reason != "" && len(objects[i].Faults) == 0 {
 			byReason[reason] = append(byReason[reason], objects[i])
 		}
@@ -76,7 +78,7 @@ func (r *Reader) dryRunObject(ctx context.Context, files *manifest.Files, o *man
 			o.Refuse("it cannot be merged into the cluster's object: %v", failed)
 			return "", nil
 		}
-		result, err = sendDryRun(ctx, addressKind(r.kube.REST().Patch(patchType), o, o.Namespace).Name(o.Name).Body(patch))
+		result, err = sendDryRun(ctx, o, addressKind(r.kube.REST().Patch(patchType), o, o.Namespace).Name(o.Name).Body(patch))
 	}
 	if err != nil {
 		return r.interpretRefusal(ctx, files, o, err)
@@ -92,7 +94,7 @@ func (r *Reader) dryRunCreation(ctx context.Context, o *manifest.Object, namespa
 	if err != nil {
 		return nil, err
 	}
-	return sendDryRun(ctx, addressKind(r.kube.REST().Post(), o, namespace).SetHeader("Content-Type", "application/json").Body(body))
+	return sendDryRun(ctx, o, addressKind(r.kube.REST().Post(), o, namespace).SetHeader("Content-Type", "application/json").Body(body))
 }
 
 // addressKind directs a request to the objects of o's kind in a namespace.
@@ -104,8 +106,41 @@ func addressKind(request *rest.Request, o *manifest.Object, namespace string) *r
 	return request.AbsPath(prefix, o.Kind.Group, o.Kind.Version).NamespaceIfScoped(namespace, !o.Kind.ClusterScoped).Resource(o.Kind.Resource)
 }
 
-func sendDryRun(ctx context.Context, request *rest.Request) ([]byte, error) {
+// sendDryRun sends a request as a dry run, and records the API server's warnings in the object.
+func sendDryRun(ctx context.Context, o *manifest.Object, request *rest.Request) ([]byte, error) {
+	request.WarningHandler(warningsOf{o})
 	return sendRequest(ctx, request.Param("dryRun", metav1.DryRunAll).Param("fieldValidation", metav1.FieldValidationStrict))
+}
+
+// warningsOf is a [rest.WarningHandler] that records warnings in an object.
+type warningsOf struct{ *manifest.Object }
+
+// HandleWarningHeader records a warning without the name of the policy that has caused it.
+func (o warningsOf) HandleWarningHeader(_ int, _, text string) {
+	if policy, rest, ok := strings.Cut(text, "': "); ok && strings.HasPrefix(policy, policyWarningPrefix) {
+		text = rest
+	}
+	if !slices.Contains(o.Warnings, text) {
+		o.Warnings = append(o.Warnings, text)
+	}
+}
+
+// policyWarningPrefix begins the warnings of Holdfast's admission policies.
+const policyWarningPrefix = "Validation failed for ValidatingAdmissionPolicy 'holdfast"
+
+// dropWarningsAboutOwnPools drops the warnings about a missing pool that the files define. A dry run has not created it.
+func dropWarningsAboutOwnPools(files *manifest.Files, o *manifest.Object) {
+	missing := regexp.MustCompile(` names (.*), and there is no such pool yet`)
+	isDefined := func(pattern string) bool {
+		return slices.ContainsFunc(files.Objects, func(other *manifest.Object) bool {
+			matches, _ := path.Match(strings.TrimSuffix(pattern, ","), other.Name)
+			return matches && other.Kind.Kind == "SpiderIPPool"
+		})
+	}
+	o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool {
+		named := missing.FindStringSubmatch(text)
+		return named != nil && slices.ContainsFunc(strings.Fields(named[1]), isDefined)
+	})
 }
 
 // sendRequest returns the body of the response, which is nil after an error.
@@ -156,9 +191,11 @@ func (r *Reader) interpretRefusal(ctx context.Context, files *manifest.Files, o 
 }
 
 // validateInDefaultNamespace finds the invalid fields of an object that cannot be tried in its own namespace
-// yet. Only the schema is the same in all namespaces, so the verdicts of webhooks and policies are ignored.
+// yet. Only the schema and the warnings about annotations are the same in all namespaces, so the verdicts of webhooks
+// and policies are ignored.
 func (r *Reader) validateInDefaultNamespace(ctx context.Context, o *manifest.Object) {
 	_, err := r.dryRunCreation(ctx, o, metav1.NamespaceDefault)
+	o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool { return !strings.Contains(text, "annotation") })
 	refusal, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok || !apierrors.IsInvalid(err) || strings.HasPrefix(refusal.Error(), "admission webhook") {
 		return

@@ -17,7 +17,7 @@ import (
 
 // namespaceAddresses holds the pods of a namespace and their addresses.
 type namespaceAddresses struct {
-	pods []corev1.Pod
+	pods []*corev1.Pod
 	// byPodName also has the addresses that are kept for the names of absent pods.
 	byPodName map[string][]why.CurrentAddress
 	// namesByOwner lists names of pods by the kind and name of their workload, such as "Deployment/web".
@@ -75,14 +75,13 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 	if err != nil {
 		return nil, err
 	}
-	if list, err := l.kube.Pods(namespace).List(ctx, metav1.ListOptions{}); err == nil {
-		n.pods = list.Items
-	} else if err := l.turnForbiddenIntoWarning("the pods in namespace "+namespace+", so running pods may count twice", err); err != nil {
+	n.pods, err = l.pods(ctx, namespace, "", "")
+	if err := l.turnForbiddenIntoWarning("the pods in namespace "+namespace+", so running pods may count twice", err); err != nil {
 		return nil, err
 	}
 	isRunning := map[string]bool{}
 	for i := range n.pods {
-		isRunning[string(n.pods[i].UID)] = !cluster.AllContainersFinished(&n.pods[i])
+		isRunning[string(n.pods[i].UID)] = !cluster.AllContainersFinished(n.pods[i])
 	}
 	addName := func(kind, owner, name string) {
 		n.namesByOwner[kind+"/"+owner] = append(n.namesByOwner[kind+"/"+owner], name)
@@ -109,7 +108,7 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 		}
 	}
 	for i := range n.pods {
-		pod := &n.pods[i]
+		pod := n.pods[i]
 		kind, owner := identity.TopOwner(pod)
 		addName(kind, owner, pod.Name)
 		if len(n.byPodName[pod.Name]) > 0 {

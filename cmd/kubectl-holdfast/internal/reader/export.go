@@ -12,8 +12,6 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/export"
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -43,22 +41,27 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 	calls := []func() error{
 		func() error { return listInto(&o.Pools, spiderpool.WithResource("spiderippools"), "") },
 		func() error { return listInto(&o.Reservations, spiderpool.WithResource("spiderreservedips"), "") },
-		func() error {
-			return r.explainAPIError("spiderendpoints", kube.ForEachListed(ctx, r.kinds.Endpoints(namespace).List, metav1.ListOptions{},
-				func(e *v2beta1.SpiderEndpoint) { o.Endpoints = append(o.Endpoints, e) }))
+		func() (err error) {
+			o.Endpoints, err = r.endpoints(ctx, namespace, "")
+			return r.explainAPIError("spiderendpoints", err)
 		},
 		func() error {
-			return r.explainAPIError("ipblocks", kube.ForEachListed(ctx, r.kinds.IPBlocks().List, metav1.ListOptions{},
-				func(b *v1alpha1.IPBlock) { o.Blocks = append(o.Blocks, ipblock.DecodeForCache(b)) }))
+			blocks, err := r.blocks(ctx, "")
+			for _, b := range blocks {
+				o.Blocks = append(o.Blocks, ipblock.DecodeForCache(b))
+			}
+			return r.explainAPIError("ipblocks", err)
 		},
 	}
 	if needs.Pods {
 		calls = append(calls, func() error {
-			return r.explainAPIError("pods", kube.ForEachListed(ctx, r.kube.Pods(namespace).List, metav1.ListOptions{}, func(pod *corev1.Pod) {
+			pods, err := r.pods(ctx, namespace, "", "")
+			for _, pod := range pods {
 				if p, ok := holder.PodOf(pod); ok {
 					o.Pods = append(o.Pods, p)
 				}
-			}))
+			}
+			return r.explainAPIError("pods", err)
 		})
 	}
 	if !needs.Manifests {

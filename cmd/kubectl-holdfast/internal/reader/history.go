@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
@@ -33,8 +32,6 @@ const (
 // are missing. The history is nil if the operator may not reach the agents.
 func (r *Reader) FetchAddressHistory(ctx context.Context, addr netip.Addr) (history *inventory.AddressHistory, warnings []string) {
 	const unknown = "earlier holders are unknown: "
-	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
-	defer cancel()
 	agents, err := r.AgentPodsByNode(ctx, "")
 	if err != nil {
 		return nil, []string{unknown + err.Error()}
@@ -42,27 +39,24 @@ func (r *Reader) FetchAddressHistory(ctx context.Context, addr netip.Addr) (hist
 	delete(agents, "") // A pod that is not scheduled yet has no history.
 	history = &inventory.AddressHistory{Holders: []assignment.Record{}, Agents: len(agents)}
 	var mu sync.Mutex
-	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(maxConcurrentAgentQueries)
-	for _, node := range sortReadyAgentsFirst(agents) {
-		calls.Go(func() error {
-			answer, err := r.fetchNodeHistory(ctx, agents[node], addr)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil:
-				history.AddNode(node, answer)
-			case isForbidden(err):
-				return err // The other agents would be refused too, so their calls are cancelled.
-			case strings.Contains(err.Error(), unknownHistoryCommandMessage):
-				history.TooOld = append(history.TooOld, node)
-			default:
-				history.Unanswered = append(history.Unanswered, node)
-			}
-			return nil
-		})
-	}
-	if err := calls.Wait(); err != nil {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	r.forEachAgent(ctx, sortReadyAgentsFirst(agents), func(ctx context.Context, agent *corev1.Pod) {
+		answer, err := r.fetchNodeHistory(ctx, agent, addr)
+		mu.Lock()
+		defer mu.Unlock()
+		switch node := agent.Spec.NodeName; {
+		case err == nil:
+			history.AddNode(node, answer)
+		case isForbidden(err):
+			cancel(err) // The other agents would be refused too.
+		case strings.Contains(err.Error(), unknownHistoryCommandMessage):
+			history.TooOld = append(history.TooOld, node)
+		default:
+			history.Unanswered = append(history.Unanswered, node)
+		}
+	})
+	if err := context.Cause(ctx); isForbidden(err) {
 		return nil, []string{unknown + err.Error()}
 	}
 	slices.Sort(history.Unanswered)
@@ -93,14 +87,14 @@ func (r *Reader) fetchNodeHistory(ctx context.Context, agent *corev1.Pod, addr n
 	return history, err
 }
 
-// sortReadyAgentsFirst returns the agents' nodes, so that the agents which may not answer use up no time of the others.
-func sortReadyAgentsFirst(agents map[string]*corev1.Pod) []string {
-	var ready, unready []string
+// sortReadyAgentsFirst returns the agents in an order in which those that may not answer use up no time of the others.
+func sortReadyAgentsFirst(agents map[string]*corev1.Pod) []*corev1.Pod {
+	var ready, unready []*corev1.Pod
 	for _, node := range slices.Sorted(maps.Keys(agents)) {
 		if isReportedUnready(agents[node]) {
-			unready = append(unready, node)
+			unready = append(unready, agents[node])
 		} else {
-			ready = append(ready, node)
+			ready = append(ready, agents[node])
 		}
 	}
 	return append(ready, unready...)

@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
@@ -21,7 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -49,9 +47,7 @@ type addressRecordsLoader struct {
 	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
 	askedNodes map[string]bool
 	// rawPools are the SpiderIPPools as the API server returned them.
-	rawPools []v2beta1.SpiderIPPool
-	// subnets has the settings for subnets once loadAgentSettings has run.
-	subnets *subnetview.Cluster
+	rawPools []*v2beta1.SpiderIPPool
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
 	files *manifest.Files
 	// endpointsByNamespace holds the SpiderEndpoints by name, for each namespace that listEndpointsOnce has read.
@@ -101,26 +97,26 @@ func (l *addressRecordsLoader) addWarning(err error) {
 
 // loadPools reads all SpiderIPPools and SpiderReservedIPs.
 func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
-	pools, err := l.kinds.IPPools().List(ctx, metav1.ListOptions{})
+	pools, err := l.pools(ctx)
 	if err != nil {
 		return l.turnForbiddenIntoWarning("SpiderIPPools", err)
 	}
-	reserved, err := l.kinds.ReservedIPs().List(ctx, metav1.ListOptions{})
+	reserved, err := l.reservations(ctx)
 	if err != nil {
 		return l.turnForbiddenIntoWarning("SpiderReservedIPs", err)
 	}
 	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		f.Pools, l.rawPools = []inventory.Pool{}, pools.Items
-		for i := range pools.Items {
-			f.Renumbering = append(f.Renumbering, renumber.RequestsIn(&pools.Items[i])...)
+		f.Pools, l.rawPools = []inventory.Pool{}, pools
+		for _, stored := range pools {
+			f.Renumbering = append(f.Renumbering, renumber.RequestsIn(stored)...)
 			// An invalid pool is skipped, because no pod gets an address from it.
-			if pool, err := inventory.NewPool(&pools.Items[i]); err == nil {
+			if pool, err := inventory.NewPool(stored); err == nil {
 				f.Pools = append(f.Pools, pool)
 			}
 		}
-		for i := range reserved.Items {
-			if set, _ := reserved.Items[i].Spec.Addresses(); set != nil && reserved.Items[i].DeletionTimestamp == nil {
-				f.Reserved = append(f.Reserved, inventory.Pool{Name: reserved.Items[i].Name, Addresses: set})
+		for _, stored := range reserved {
+			if set, _ := stored.Spec.Addresses(); set != nil && stored.DeletionTimestamp == nil {
+				f.Reserved = append(f.Reserved, inventory.Pool{Name: stored.Name, Addresses: set})
 			}
 		}
 	})
@@ -172,13 +168,13 @@ func (l *addressRecordsLoader) storeBlock(b lease.Block) {
 
 // loadBlocks reads the blocks that match a label selector.
 func (l *addressRecordsLoader) loadBlocks(ctx context.Context, selector string) error {
-	list, err := l.kinds.IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: selector})
+	list, err := l.blocks(ctx, selector)
 	if err != nil {
 		return l.turnForbiddenIntoWarning("IPBlocks", err)
 	}
 	l.storeBlock(lease.Block{})
-	for i := range list.Items {
-		block, err := l.api.FromIPBlock(&list.Items[i])
+	for _, stored := range list {
+		block, err := l.api.FromIPBlock(stored)
 		if err != nil {
 			l.addWarning(err)
 			continue
@@ -204,26 +200,19 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes ...string
 		l.addWarning(err)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
-	defer cancel()
-	var calls errgroup.Group
-	calls.SetLimit(maxConcurrentAgentQueries)
+	var asked []*corev1.Pod
 	for _, node := range nodes {
-		l.askedNodes[node] = true
-		calls.Go(func() error {
-			l.loadJournal(ctx, node, agents)
-			return nil
-		})
+		if l.askedNodes[node] = true; agents[node] != nil {
+			asked = append(asked, agents[node])
+		} else {
+			l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
+		}
 	}
-	return calls.Wait()
+	l.forEachAgent(ctx, asked, l.loadJournal)
+	return nil
 }
 
-func (l *addressRecordsLoader) loadJournal(ctx context.Context, node string, agents map[string]*corev1.Pod) {
-	agent := agents[node]
-	if agent == nil {
-		l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
-		return
-	}
+func (l *addressRecordsLoader) loadJournal(ctx context.Context, agent *corev1.Pod) {
 	entries, err := l.FetchJournal(ctx, agent)
 	if err != nil {
 		l.addWarning(err)
@@ -233,35 +222,29 @@ func (l *addressRecordsLoader) loadJournal(ctx context.Context, node string, age
 		if f.Journals == nil {
 			f.Journals = map[string][]inventory.JournalEntry{}
 		}
-		f.Journals[node] = entries
+		f.Journals[agent.Spec.NodeName] = entries
 	})
 }
 
 // loadEndpoints reads the named SpiderEndpoint. If name is empty, it reads all SpiderEndpoints of the
 // namespace.
 func (l *addressRecordsLoader) loadEndpoints(ctx context.Context, namespace, name string) error {
-	o := metav1.ListOptions{}
-	if name != "" {
-		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
-	}
-	list, err := l.kinds.Endpoints(namespace).List(ctx, o)
-	return l.storeEndpoints(list, err)
+	return l.storeEndpoints(l.endpoints(ctx, namespace, named(name)))
 }
 
 // loadEndpointsOnNode reads the SpiderEndpoints of a node's pods.
 func (l *addressRecordsLoader) loadEndpointsOnNode(ctx context.Context, node string) error {
-	list, err := cluster.ListEndpointsOnNode(ctx, l.kinds, node, metav1.ListOptions{})
-	return l.storeEndpoints(list, err)
+	return l.storeEndpoints(l.endpointsOnNode(ctx, node))
 }
 
-func (l *addressRecordsLoader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) error {
+func (l *addressRecordsLoader) storeEndpoints(list []*v2beta1.SpiderEndpoint, err error) error {
 	if err != nil {
 		return l.turnForbiddenIntoWarning("SpiderEndpoints", err)
 	}
 	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		for i := range list.Items {
+		for _, stored := range list {
 			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
-			if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
+			if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
 				f.Endpoints = append(f.Endpoints, e)
 			}
 		}
@@ -269,30 +252,25 @@ func (l *addressRecordsLoader) storeEndpoints(list *v2beta1.SpiderEndpointList, 
 	return nil
 }
 
-// loadPods reads the pods that match the field selector field=value. If field is empty, it reads all pods of
-// the namespace.
-func (l *addressRecordsLoader) loadPods(ctx context.Context, namespace, field, value string) error {
-	o := metav1.ListOptions{}
-	if field != "" {
-		o.FieldSelector = fields.OneTermEqualSelector(field, value).String()
-	}
-	list, err := l.kube.Pods(namespace).List(ctx, o)
+// loadPods reads the pods of a namespace that match a field selector.
+func (l *addressRecordsLoader) loadPods(ctx context.Context, namespace, fields string) error {
+	pods, err := l.pods(ctx, namespace, fields, "")
 	if err != nil {
 		return l.turnForbiddenIntoWarning("pods", err)
 	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(list.Items) })
+	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(pods) })
 	return nil
 }
 
 // addPods records the pods and the addresses in their status. Even an empty list marks pods as read, which
 // distinguishes "no pods" from "pods could not be read".
-func (f *AddressRecords) addPods(pods []corev1.Pod) {
+func (f *AddressRecords) addPods(pods []*corev1.Pod) {
 	if f.Pods == nil {
 		f.Pods = map[string]string{}
 	}
-	for i := range pods {
-		f.Pods[identity.RuntimePodUID(&pods[i])] = pods[i].Namespace + "/" + pods[i].Name
-		if p, ok := holder.PodOf(&pods[i]); ok && p.HasSandbox {
+	for _, pod := range pods {
+		f.Pods[identity.RuntimePodUID(pod)] = pod.Namespace + "/" + pod.Name
+		if p, ok := holder.PodOf(pod); ok && p.HasSandbox {
 			f.RunningPods = append(f.RunningPods, p)
 		}
 	}
@@ -309,7 +287,7 @@ func addressesInPodStatus(pod *corev1.Pod) []holder.Evidence {
 
 // loadStatefulSets reads the StatefulSets of a namespace.
 func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace string) error {
-	list, err := l.kube.StatefulSets(namespace).List(ctx, metav1.ListOptions{})
+	list, err := l.statefulSets(ctx, namespace)
 	if err != nil {
 		return l.turnForbiddenIntoWarning("StatefulSets", err)
 	}
@@ -317,8 +295,8 @@ func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace s
 		if f.StatefulSets == nil {
 			f.StatefulSets = map[string]keep.StatefulSet{}
 		}
-		for i := range list.Items {
-			f.StatefulSets[list.Items[i].Namespace+"/"+list.Items[i].Name] = keep.StatefulSetOf(&list.Items[i])
+		for _, set := range list {
+			f.StatefulSets[set.Namespace+"/"+set.Name] = keep.StatefulSetOf(set)
 		}
 	})
 	return nil

@@ -1,71 +1,53 @@
 package reader
 
 import (
-	"cmp"
 	"context"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // KindsWithObjectNamed returns which of the kinds "pod", "pool" and "node" have an object with the given
 // name. A deleted pod counts too if addresses are kept for its name.
 func (r *Reader) KindsWithObjectNamed(ctx context.Context, namespace, name string) (kinds []string, err error) {
-	byName := metav1.ListOptions{FieldSelector: "metadata.name=" + name}
-	exists := map[string]bool{}
-	found := func(kind, what string, list runtime.Object, err error) error {
-		if err != nil {
-			if err := r.explainAPIError(what, err); !isForbidden(err) {
-				return err
-			}
-			return nil
-		}
-		exists[kind] = exists[kind] || meta.LenList(list) > 0
-		return nil
-	}
-	pods, errPods := r.kube.Pods(namespace).List(ctx, byName)
-	endpoints, errEndpoints := r.kinds.Endpoints(namespace).List(ctx, byName)
-	pools, errPools := r.kinds.IPPools().List(ctx, byName)
-	nodes, errNodes := r.kube.Nodes().List(ctx, byName)
-	err = cmp.Or(
-		found("pod", "pods", pods, errPods), found("pod", "SpiderEndpoints", endpoints, errEndpoints),
-		found("pool", "pools", pools, errPools), found("node", "nodes", nodes, errNodes),
-	)
-	for _, kind := range []string{"pod", "pool", "node"} {
-		if exists[kind] {
-			kinds = append(kinds, kind)
+	pods, errPods := r.pods(ctx, namespace, named(name), "")
+	endpoints, errEndpoints := r.endpoints(ctx, namespace, named(name))
+	pools, errPools := r.pools(ctx)
+	nodes, errNodes := r.nodes(ctx, named(name))
+	for _, read := range []struct {
+		what string
+		err  error
+	}{{"pods", errPods}, {"SpiderEndpoints", errEndpoints}, {"pools", errPools}, {"nodes", errNodes}} {
+		if err := r.explainAPIError(read.what, read.err); err != nil && !isForbidden(err) {
+			return nil, err
 		}
 	}
-	return kinds, err
+	if len(pods)+len(endpoints) > 0 {
+		kinds = append(kinds, "pod")
+	}
+	if byName(pools)[name] != nil {
+		kinds = append(kinds, "pool")
+	}
+	if len(nodes) > 0 {
+		kinds = append(kinds, "node")
+	}
+	return kinds, nil
 }
 
-// ListObjectNames returns the names of all objects of a kind: pod, pool, subnet, node or namespace. It returns none
-// if they cannot be read.
-func (r *Reader) ListObjectNames(ctx context.Context, kind, namespace string) (names []string) {
-	var list runtime.Object
-	var err error
-	switch kind {
-	case "pod":
-		list, err = r.kube.Pods(namespace).List(ctx, metav1.ListOptions{})
-	case "pool":
-		list, err = r.kinds.IPPools().List(ctx, metav1.ListOptions{})
-	case "subnet":
-		list, err = r.kinds.Subnets().List(ctx, metav1.ListOptions{})
-	case "node":
-		list, err = r.kube.Nodes().List(ctx, metav1.ListOptions{})
-	case "namespace":
-		list, err = r.metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).List(ctx, metav1.ListOptions{})
-	}
-	if err != nil || list == nil {
-		return nil
-	}
-	_ = meta.EachListItem(list, func(o runtime.Object) error {
-		if m, err := meta.Accessor(o); err == nil {
-			names = append(names, m.GetName())
+// ListMetadata returns the metadata of the objects of a resource in a namespace. It returns none if they cannot be read.
+func (r *Reader) ListMetadata(ctx context.Context, resource schema.GroupVersionResource, namespace string) []*metav1.PartialObjectMetadata {
+	key := selected{kind: "metadata of " + resource.String(), namespace: namespace}
+	objects, _ := listOnce[*metav1.PartialObjectMetadata](ctx, r.snapshot, key, r.metadata.Resource(resource).Namespace(namespace).List)
+	return objects
+}
+
+// ListAddresses returns the addresses in the SpiderEndpoints of a namespace, or none if they cannot be read.
+func (r *Reader) ListAddresses(ctx context.Context, namespace string) (addresses []string) {
+	endpoints, _ := r.endpoints(ctx, namespace, "")
+	for _, e := range endpoints {
+		for addr := range e.Addresses() {
+			addresses = append(addresses, addr.String())
 		}
-		return nil
-	})
-	return names
+	}
+	return addresses
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -30,34 +29,34 @@ type PerNodePoolPart struct {
 // poolNames selects all such pools. For each pool, the result has every part that belongs to a node, and also
 // the first count parts. The messages in faults name the nodes that have no part or share a part.
 func (r *Reader) ListPerNodePoolParts(ctx context.Context, poolNames []string, count int) (parts []PerNodePoolPart, faults []string, err error) {
-	pools, err := r.kinds.IPPools().List(ctx, metav1.ListOptions{})
+	pools, err := r.pools(ctx)
 	if err != nil {
 		return nil, nil, r.explainAPIError("SpiderIPPools", err)
 	}
-	perNodePools := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
+	perNodePools := slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool {
 		notNamed := len(poolNames) > 0 && !slices.Contains(poolNames, p.Name)
 		return p.Spec.PerNode == nil || notNamed
 	})
 	for _, name := range poolNames {
-		if !slices.ContainsFunc(perNodePools, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }) {
+		if !slices.ContainsFunc(perNodePools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == name }) {
 			return nil, nil, &NotFoundError{"pool " + name + " with spec.perNode"}
 		}
 	}
 	if len(perNodePools) == 0 {
 		return nil, nil, errors.New("no pool has spec.perNode")
 	}
-	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
+	nodes, err := r.nodes(ctx, "")
 	if err != nil {
-		nodes, faults = &corev1.NodeList{}, []string{r.explainAPIError("nodes", err).Error()}
+		faults = []string{r.explainAPIError("nodes", err).Error()}
 	}
 	for i := range perNodePools {
-		its, wrong := perNodePartsOfPool(&perNodePools[i], nodes.Items, count)
+		its, wrong := perNodePartsOfPool(perNodePools[i], nodes, count)
 		parts, faults = append(parts, its...), append(faults, wrong...)
 	}
 	return parts, faults, nil
 }
 
-func perNodePartsOfPool(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count int) (parts []PerNodePoolPart, faults []string) {
+func perNodePartsOfPool(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node, count int) (parts []PerNodePoolPart, faults []string) {
 	byNumber := map[int][]string{}
 	for number := range min(count, pool.Spec.Parts()) {
 		byNumber[number] = nil
@@ -66,7 +65,7 @@ func perNodePartsOfPool(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count i
 		faults = append(faults, fmt.Sprintf("pool %s has only %d parts", pool.Name, pool.Spec.Parts()))
 	}
 	for _, node := range nodes {
-		if number, ok := v2beta1.NodeNumber(node.Labels); ok && selection.IsForNode(pool, &node) {
+		if number, ok := v2beta1.NodeNumber(node.Labels); ok && selection.IsForNode(pool, node) {
 			byNumber[number] = append(byNumber[number], node.Name)
 		}
 	}

@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Reader reads the API objects and the agents' journals of one cluster. Make one with [New].
+// Reader reads the API objects and the agents' journals of one cluster. It lists the objects only once, see
+// [Reader.Again]. Make one with [New].
 type Reader struct {
 	config *rest.Config
 	api    *cluster.Client
@@ -30,7 +31,8 @@ type Reader struct {
 	metadata metadata.Interface
 	// timedOutAgents holds, by node name, the errors of agents that did not answer in time. An audit reads
 	// all journals several times, and waits only once for such an agent.
-	timedOutAgents sync.Map
+	timedOutAgents *sync.Map
+	snapshot       *snapshot
 }
 
 // New returns a Reader for the API server of config.
@@ -49,8 +51,18 @@ func New(config *rest.Config) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{config: config, api: api, kinds: api.Kinds(), kube: api.Kube(), metadata: others}, nil
+	return &Reader{config: config, api: api, kinds: api.Kinds(), kube: api.Kube(), metadata: others, timedOutAgents: &sync.Map{}, snapshot: &snapshot{}}, nil
 }
+
+// Again returns a Reader that sees the cluster as it is now.
+func (r *Reader) Again() *Reader {
+	again := *r
+	again.snapshot = &snapshot{}
+	return &again
+}
+
+// Kube returns the clients for Kubernetes' own kinds, for a command that writes them.
+func (r *Reader) Kube() *kube.Clients { return r.kube }
 
 // ErrNotInstalled means that the API server does not know the kinds of Holdfast.
 var ErrNotInstalled = errors.New("this cluster has no Holdfast: install it, or name another cluster with --context")

@@ -23,12 +23,12 @@ import (
 
 // ListKeptEndpoints returns the SpiderEndpoints that outlive their pods. An empty namespace means all namespaces.
 func (r *Reader) ListKeptEndpoints(ctx context.Context, namespace string) (kept []lease.Endpoint, err error) {
-	list, err := r.kinds.Endpoints(namespace).List(ctx, metav1.ListOptions{})
+	list, err := r.endpoints(ctx, namespace, "")
 	if err != nil {
 		return nil, r.explainAPIError("SpiderEndpoints", err)
 	}
-	for i := range list.Items {
-		if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil && e.Sticky {
+	for _, stored := range list {
+		if e, err := cluster.FromSpiderEndpoint(stored); err == nil && e.Sticky {
 			kept = append(kept, e)
 		}
 	}
@@ -71,16 +71,16 @@ type PodSuccession struct {
 // FindCurrentAndNextPod returns the pods of a SpiderEndpoint. The successor of a StatefulSet's pod has the
 // annotations of the template.
 func (r *Reader) FindCurrentAndNextPod(ctx context.Context, e *lease.Endpoint) (found PodSuccession, err error) {
-	o := metav1.ListOptions{FieldSelector: "metadata.name=" + e.Pod}
+	fields := named(e.Pod)
 	if identity.IsMachineEndpoint(e) {
-		o.FieldSelector = "spec.nodeName=" + e.Node
+		fields = "spec.nodeName=" + e.Node
 	}
-	pods, err := r.kube.Pods(e.Namespace).List(ctx, o)
+	pods, err := r.pods(ctx, e.Namespace, fields, "")
 	if err != nil {
 		return found, r.explainAPIError("pods", err)
 	}
-	for i := range pods.Items {
-		if p := &pods.Items[i]; p.Name == e.Pod || string(p.UID) == e.PodUID {
+	for _, p := range pods {
+		if p.Name == e.Pod || string(p.UID) == e.PodUID {
 			found.Current, found.Next = p, p.DeepCopy()
 			found.Next.Spec.NodeName, found.Next.Status = "", corev1.PodStatus{}
 		}

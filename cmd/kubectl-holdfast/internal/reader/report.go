@@ -11,20 +11,21 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
 )
 
 const (
 	// bugReportLinesPerLog is how many lines of each log a report includes.
 	bugReportLinesPerLog = 10000
-	// controllerSelector selects the pods of the controller.
-	controllerSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller"
+	// networkContainer is the container beside the agent that sees the node's CNI files.
+	networkContainer = "node-network"
 )
 
 // CollectBugReport calls add with each file of a bug report, one at a time. It returns the files that could not be
@@ -32,21 +33,16 @@ const (
 func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, content []byte) error) (missing []string, err error) {
 	w := &bugReportWriter{Reader: r, add: add}
 	var calls sync.WaitGroup
-	for name, list := range w.objectListersByFileName(ctx) {
-		calls.Go(func() {
-			objects, err := list()
-			w.writeObjects(name, objects, err)
-		})
-	}
+	calls.Go(func() { w.writeAllObjects(ctx) })
 	calls.Go(func() {
-		files, _, err := r.readChartConfigMapFiles(ctx)
-		w.writeJSON("settings.json", files, err)
+		settings, err := r.settings(ctx)
+		w.writeJSON("settings.json", settings.files, err)
 	})
 	calls.Go(func() {
 		version, err := r.kube.REST().Get().AbsPath("/version").DoRaw(ctx)
 		w.writeFile("kubernetes.json", version, r.explainAPIError("the version of the API server", err))
 	})
-	calls.Go(func() { w.writeAgentAndControllerFiles(ctx) })
+	calls.Go(func() { w.writeFilesOfDaemons(ctx) })
 	calls.Wait()
 	slices.Sort(w.missing)
 	return w.missing, errors.Join(w.writeErrors...)
@@ -82,45 +78,48 @@ func (w *bugReportWriter) writeJSON(name string, v any, err error) {
 	w.writeFile(name, text, err)
 }
 
-// objectListersByFileName returns a function for each kind of object in a bug report. The function lists all
-// objects of that kind, and its key is the name of their file.
-func (w *bugReportWriter) objectListersByFileName(ctx context.Context) map[string]func() (runtime.Object, error) {
-	all := metav1.ListOptions{}
-	return map[string]func() (runtime.Object, error){
-		"spiderippools":       func() (runtime.Object, error) { return w.kinds.IPPools().List(ctx, all) },
-		"spiderreservedips":   func() (runtime.Object, error) { return w.kinds.ReservedIPs().List(ctx, all) },
-		"spiderendpoints":     func() (runtime.Object, error) { return w.kinds.Endpoints("").List(ctx, all) },
-		"spidermultusconfigs": func() (runtime.Object, error) { return w.kinds.MultusConfigs("").List(ctx, all) },
-		"spidercoordinators":  func() (runtime.Object, error) { return w.kinds.Coordinators().List(ctx, all) },
-		"ipblocks":            func() (runtime.Object, error) { return w.kinds.IPBlocks().List(ctx, all) },
-		"pods":                func() (runtime.Object, error) { return w.kube.Pods("").List(ctx, all) },
-		"statefulsets":        func() (runtime.Object, error) { return w.kube.StatefulSets("").List(ctx, all) },
-		"nodes":               func() (runtime.Object, error) { return w.kube.Nodes().List(ctx, all) },
-		"spidersubnets": func() (runtime.Object, error) {
-			list, err := w.kinds.Subnets().List(ctx, all)
-			if apierrors.IsNotFound(err) { // An earlier release lacks the kind.
-				return &metav1.List{}, nil
-			}
-			return list, err
-		},
-		"events": func() (runtime.Object, error) {
-			return w.kube.Events("").List(ctx, metav1.ListOptions{FieldSelector: "type=Warning"})
-		},
+// writeAllObjects writes a file for each kind of object.
+func (w *bugReportWriter) writeAllObjects(ctx context.Context) {
+	configs := func(ctx context.Context) ([]*v2beta1.SpiderMultusConfig, error) {
+		return listOnce[*v2beta1.SpiderMultusConfig](ctx, w.snapshot, selected{kind: "configs"}, w.kinds.MultusConfigs("").List)
 	}
+	var calls sync.WaitGroup
+	calls.Go(func() { w.writeObjects("spiderippools", redactAll(w.pools(ctx))) })
+	calls.Go(func() { w.writeObjects("spiderreservedips", redactAll(w.reservations(ctx))) })
+	calls.Go(func() { w.writeObjects("spidersubnets", redactAll(w.subnets(ctx))) })
+	calls.Go(func() { w.writeObjects("spiderendpoints", redactAll(w.endpoints(ctx, "", ""))) })
+	calls.Go(func() { w.writeObjects("spidermultusconfigs", redactAll(configs(ctx))) })
+	calls.Go(func() { w.writeObjects("network-attachment-definitions", redactAll(w.networks(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("spidercoordinators", redactAll(w.coordinators(ctx))) })
+	calls.Go(func() { w.writeObjects("ipblocks", redactAll(w.blocks(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("pods", redactAll(w.pods(ctx, "", "", ""))) })
+	calls.Go(func() { w.writeObjects("statefulsets", redactAll(w.statefulSets(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("nodes", redactAll(w.nodes(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("events", redactAll(w.events(ctx, "", "type=Warning"))) })
+	calls.Wait()
 }
 
-// writeObjects writes a list of objects, without the fields that concern neither addresses nor networks.
-func (w *bugReportWriter) writeObjects(name string, list runtime.Object, err error) {
-	if err != nil {
-		w.writeFile("objects/"+name+".json", nil, w.explainAPIError(name, err))
-		return
+// redactedList is the content of a file of objects, or the error of their list.
+type redactedList struct {
+	items []any
+	err   error
+}
+
+func redactAll[T runtime.Object](objects []T, err error) redactedList {
+	list := redactedList{items: []any{}, err: err}
+	for _, o := range objects {
+		list.items = append(list.items, redactObject(o))
 	}
-	items := []any{}
-	err = meta.EachListItem(list, func(o runtime.Object) error {
-		items = append(items, redactObject(o))
-		return nil
-	})
-	w.writeJSON("objects/"+name+".json", items, err)
+	return list
+}
+
+// writeObjects writes the objects of a kind. A cluster may lack some kinds, and then has none of their objects.
+func (w *bugReportWriter) writeObjects(name string, list redactedList) {
+	err := w.explainAPIError(name, list.err)
+	if name == "spidersubnets" || name == "network-attachment-definitions" {
+		err = ignoreMissingKind(err)
+	}
+	w.writeJSON("objects/"+name+".json", list.items, err)
 }
 
 // redactObject returns an object without data that may be secret. For a pod or StatefulSet, it copies only
@@ -144,11 +143,15 @@ func redactObject(o runtime.Object) any {
 				Template: corev1.PodTemplateSpec{ObjectMeta: redactMeta(&o.Spec.Template.ObjectMeta)},
 			},
 		}
-	case metav1.Object:
-		o.SetManagedFields(nil)
-		o.SetAnnotations(networkAnnotations(o.GetAnnotations()))
+	case *nadv1.NetworkAttachmentDefinition:
+		return map[string]any{"metadata": redactMeta(&o.ObjectMeta), "config": nodeinfo.WithoutSecrets([]byte(o.Spec.Config))}
 	}
-	return o
+	copied := o.DeepCopyObject().(metav1.Object)
+	copied.SetAnnotations(networkAnnotations(copied.GetAnnotations()))
+	if c, ok := copied.(*v2beta1.SpiderMultusConfig); ok { // The definitions have these texts, without their secrets.
+		c.Spec.CustomCNI, c.Spec.ChainCNIJSONData = "", nil
+	}
+	return copied
 }
 
 func redactMeta(m *metav1.ObjectMeta) metav1.ObjectMeta {
@@ -172,43 +175,52 @@ func networkAnnotations(annotations map[string]string) map[string]string {
 	return kept
 }
 
-// writeAgentAndControllerFiles writes each agent's journal, metrics, logs, image and arguments, and the
-// controller's logs. Pods that do not answer in time are recorded as missing.
-func (w *bugReportWriter) writeAgentAndControllerFiles(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
-	defer cancel()
-	agents, err := w.AgentPodsByNode(ctx, "")
-	if err != nil {
-		w.writeFile("agents", nil, err)
-	}
-	var calls errgroup.Group
-	calls.SetLimit(maxConcurrentAgentQueries)
-	write := func(file func()) {
-		calls.Go(func() error { file(); return nil })
-	}
-	for node, agent := range agents {
-		folder := "agents/" + node + "/"
-		write(func() {
-			text, err := w.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
-			w.writeFile(folder+"journal.json", text, err)
-		})
-		write(func() {
-			text, err := w.RunCLIInAgentPod(ctx, agent, "metrics")
-			w.writeFile(folder+"metrics.txt", text, err)
-		})
-		write(func() { w.writePodLogs(ctx, agent, folder) })
-	}
-	controllers, err := w.kube.Pods("").List(ctx, metav1.ListOptions{LabelSelector: controllerSelector})
-	if err != nil {
-		w.writeFile("controllers", nil, w.explainAPIError("the pods of the controller", err))
-	} else {
-		for i := range controllers.Items {
-			write(func() {
-				w.writePodLogs(ctx, &controllers.Items[i], "controllers/"+controllers.Items[i].Spec.NodeName+"/")
-			})
+// writeFilesOfDaemons writes the logs of agents, controllers and Multus, each agent's journal and metrics, and the
+// network of its node. Pods that do not answer in time are recorded as missing.
+func (w *bugReportWriter) writeFilesOfDaemons(ctx context.Context) {
+	agents, errAgents := w.AgentPodsByNode(ctx, "")
+	controllers, errControllers := w.chartPods(ctx, "", controllerSelector)
+	multus, errMultus := w.multusPods(ctx)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for folder, found := range map[string]struct {
+		pods []*corev1.Pod
+		err  error
+	}{
+		"agents": {slices.Collect(maps.Values(agents)), errAgents}, "multus": {multus, errMultus},
+		"controllers": {controllers, w.explainAPIError("the pods of the controller", errControllers)},
+	} {
+		if found.err != nil {
+			w.writeFile(folder, nil, found.err)
 		}
+		calls.Go(func() {
+			w.forEachAgent(ctx, found.pods, func(ctx context.Context, pod *corev1.Pod) { w.writePodLogs(ctx, pod, folder+"/"+pod.Spec.NodeName+"/") })
+		})
 	}
-	_ = calls.Wait() // The goroutines have recorded their errors in the report.
+	for file, fetch := range map[string]func(context.Context, *corev1.Pod) ([]byte, error){
+		"journal.json": func(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
+			return w.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
+		},
+		"metrics.txt": func(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
+			return w.RunCLIInAgentPod(ctx, agent, "metrics")
+		},
+		"network.json": w.fetchNodeNetwork,
+	} {
+		calls.Go(func() {
+			w.forEachAgent(ctx, slices.Collect(maps.Values(agents)), func(ctx context.Context, agent *corev1.Pod) {
+				text, err := fetch(ctx, agent)
+				w.writeFile("agents/"+agent.Spec.NodeName+"/"+file, text, err)
+			})
+		})
+	}
+}
+
+// fetchNodeNetwork returns a node's links, routes and CNI files. The agent's own container does not see those files.
+func (r *Reader) fetchNodeNetwork(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
+	if slices.ContainsFunc(agent.Spec.Containers, func(c corev1.Container) bool { return c.Name == networkContainer }) {
+		return r.runBesideAgent(ctx, agent, networkContainer, "describe-node")
+	}
+	return r.runBesideAgent(ctx, agent, AgentContainer, "describe-node")
 }
 
 // writePodLogs writes the log, image and arguments of each container of a pod.

@@ -1,16 +1,19 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 
+	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -30,7 +33,7 @@ func (r *Reader) RecordsOfAddress(ctx context.Context, addr netip.Addr, namespac
 	if l.found.Blocks == nil {
 		return &l.found, runParallel(
 			func() error { return l.loadEndpoints(ctx, namespace, "") },
-			func() error { return l.loadPods(ctx, namespace, "", "") },
+			func() error { return l.loadPods(ctx, namespace, "") },
 			func() error { return l.loadStatefulSets(ctx, namespace) },
 		)
 	}
@@ -60,7 +63,7 @@ func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJourna
 	if len(reads) > maxRequestsBeforeListingCluster {
 		return runParallel(
 			func() error { return l.loadEndpoints(ctx, metav1.NamespaceAll, "") },
-			func() error { return l.loadPods(ctx, metav1.NamespaceAll, "", "") },
+			func() error { return l.loadPods(ctx, metav1.NamespaceAll, "") },
 			func() error { return l.loadStatefulSets(ctx, metav1.NamespaceAll) },
 		)
 	}
@@ -98,18 +101,18 @@ func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, add
 			requests["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.loadEndpoints(ctx, e.Namespace, e.Pod) }
 		}
 	case pinned && !h.EndsWithLease():
-		field := "metadata.name"
+		pods := named(h.Name)
 		if h.OutlivesPod() {
 			owners(h.Namespace)
 			if h.IsObject() {
-				field = "" // A virtual machine's pods are not named like the machine.
+				pods = "" // A virtual machine's pods are not named like the machine.
 			}
 		}
 		requests["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
-		requests["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, field, h.Name) }
+		requests["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, pods) }
 	case leased && !hasJournal:
 		requests["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
-		requests["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }
+		requests["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, field("spec.nodeName", node.Name)) }
 	}
 }
 
@@ -117,14 +120,14 @@ func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, add
 // name. An empty namespace means all namespaces.
 func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*AddressRecords, error) {
 	l := newAddressRecordsLoader(r)
-	pods, err := r.kube.Pods(namespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
+	pods, err := r.pods(ctx, namespace, named(name), "")
 	if err != nil {
 		return nil, r.explainAPIError("pods named "+name, err)
 	}
 	err = runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadEndpoints(ctx, namespace, name) },
-		func() error { return l.loadVirtualMachineEndpoints(ctx, pods.Items) },
+		func() error { return l.loadVirtualMachineEndpoints(ctx, pods) },
 	)
 	if err != nil {
 		return nil, err
@@ -133,35 +136,78 @@ func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*Add
 	if namespace != "" {
 		what += " in namespace " + namespace
 	}
-	if len(pods.Items)+len(l.found.Endpoints) == 0 {
+	if len(pods)+len(l.found.Endpoints) == 0 {
 		return nil, &NotFoundError{what}
 	}
-	for i := range pods.Items {
-		if node := pods.Items[i].Spec.NodeName; node != "" && !pods.Items[i].Spec.HostNetwork {
-			if err := l.loadJournals(ctx, node); err != nil {
-				return nil, err
-			}
-		}
+	if err := l.loadAddressesOf(ctx, pods); err != nil || len(l.found.Addresses) > 0 {
+		return &l.found, err
 	}
-	l.collectPodAddresses(pods.Items)
-	if len(l.found.Addresses) == 0 && len(pods.Items) == 0 {
+	if len(pods) == 0 {
 		return nil, fmt.Errorf("there is no %s, and its name keeps no address", what)
 	}
-	if len(l.found.Addresses) == 0 {
-		return nil, noAddressError(&pods.Items[0])
+	return nil, noAddressError(pods[0])
+}
+
+// RecordsOfWorkload returns the records of the addresses that the pods of a workload have, or that are kept for them.
+// A StatefulSet may be gone.
+func (r *Reader) RecordsOfWorkload(ctx context.Context, kind manifest.Kind, namespace, name string) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r)
+	pods, err := r.pods(ctx, namespace, "", "")
+	if err != nil {
+		return nil, r.explainAPIError("pods", err)
 	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(pods.Items) })
-	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
+	if err := runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadEndpoints(ctx, namespace, "") }); err != nil {
 		return nil, err
 	}
-	return &l.found, l.loadAddressOwners(ctx, true)
+	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
+		owner := metav1.GetControllerOfNoCopy(pod)
+		isOwner := owner != nil && owner.Kind == kind.Kind && owner.Name == name
+		topKind, topName := identity.TopOwner(pod)
+		isTopOwner := topKind == kind.Kind && topName == name
+		return !isOwner && !isTopOwner
+	})
+	isMember := map[string]bool{}
+	for _, pod := range pods {
+		isMember[pod.Namespace+"/"+pod.Name] = true
+	}
+	l.found.Endpoints = slices.DeleteFunc(l.found.Endpoints, func(e lease.Endpoint) bool {
+		set, _, _ := identity.SplitStatefulSetPodName(e.Pod)
+		isKept := kind.Kind == "StatefulSet" && set == name && e.Sticky && !identity.IsMachineEndpoint(&e)
+		return !isKept && !isMember[e.Namespace+"/"+e.Pod]
+	})
+	if len(pods)+len(l.found.Endpoints) == 0 {
+		_, err := r.ReadWorkload(ctx, kind, cmp.Or(namespace, metav1.NamespaceDefault), name)
+		return &l.found, err
+	}
+	return &l.found, l.loadAddressesOf(ctx, pods)
+}
+
+// loadAddressesOf reads the records of the addresses of some pods, and of the SpiderEndpoints that are loaded.
+func (l *addressRecordsLoader) loadAddressesOf(ctx context.Context, pods []*corev1.Pod) error {
+	nodes := map[string]bool{}
+	for _, pod := range pods {
+		if pod.Spec.NodeName != "" && !pod.Spec.HostNetwork {
+			nodes[pod.Spec.NodeName] = true
+		}
+	}
+	if err := l.loadJournals(ctx, slices.Collect(maps.Keys(nodes))...); err != nil {
+		return err
+	}
+	if l.collectPodAddresses(pods); len(l.found.Addresses) == 0 {
+		return nil
+	}
+	l.found.addPods(pods)
+	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
+		return err
+	}
+	return l.loadAddressOwners(ctx, true)
 }
 
 // loadVirtualMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
 // SpiderEndpoint is named after the virtual machine, not after the pod.
-func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, pods []corev1.Pod) error {
+func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, pods []*corev1.Pod) error {
 	for i := range pods {
-		if machine, ok := identity.VirtualMachineNameOf(&pods[i]); ok {
+		if machine, ok := identity.VirtualMachineNameOf(pods[i]); ok {
 			if err := l.loadEndpoints(ctx, pods[i].Namespace, machine); err != nil {
 				return err
 			}
@@ -172,10 +218,11 @@ func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, 
 
 // collectPodAddresses adds the pods' addresses to l.found.Addresses. It takes them from SpiderEndpoints, from
 // the journals of the pods' nodes and from the pods' status.
-func (l *addressRecordsLoader) collectPodAddresses(pods []corev1.Pod) {
+func (l *addressRecordsLoader) collectPodAddresses(pods []*corev1.Pod) {
+	isAdded := map[netip.Addr]bool{}
 	add := func(addr netip.Addr) {
-		if !slices.Contains(l.found.Addresses, addr) {
-			l.found.Addresses = append(l.found.Addresses, addr)
+		if !isAdded[addr] {
+			l.found.Addresses, isAdded[addr] = append(l.found.Addresses, addr), true
 		}
 	}
 	for _, e := range l.found.Endpoints {
@@ -186,13 +233,13 @@ func (l *addressRecordsLoader) collectPodAddresses(pods []corev1.Pod) {
 	for i := range pods {
 		for _, e := range l.found.Journals[pods[i].Spec.NodeName] {
 			inUse := e.State == lease.Assigned || e.State == lease.Placing
-			if e.Owner.PodUID == identity.RuntimePodUID(&pods[i]) && inUse {
+			if e.Owner.PodUID == identity.RuntimePodUID(pods[i]) && inUse {
 				add(e.Addr)
 			}
 		}
 	}
 	for i := range pods {
-		for _, a := range addressesInPodStatus(&pods[i]) {
+		for _, a := range addressesInPodStatus(pods[i]) {
 			if l.found.Pools == nil || len(l.found.PoolsContaining(a.Addr)) > 0 {
 				add(a.Addr)
 			}
@@ -263,4 +310,22 @@ func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bo
 	}
 	l.found.Addresses = l.found.LeasedOrPinnedAddresses(pool.Addresses)
 	return &l.found, pool, l.loadAddressOwners(ctx, withJournals)
+}
+
+// RecordsOfAllPools returns the records of the leased or pinned addresses of all pools, without journals.
+func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r)
+	if err := runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadBlocks(ctx, "") }); err != nil {
+		return nil, err
+	}
+	if l.found.Pools == nil || l.found.Blocks == nil {
+		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of pools"}
+	}
+	var all netipx.IPSetBuilder
+	for _, pool := range l.found.Pools {
+		all.AddSet(pool.Addresses)
+	}
+	addresses, _ := all.IPSet() // Only invalid ranges are errors.
+	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
+	return &l.found, l.loadAddressOwners(ctx, false)
 }

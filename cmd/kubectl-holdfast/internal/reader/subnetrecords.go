@@ -27,16 +27,11 @@ func (r *Reader) RecordsOfSubnet(ctx context.Context, name string, withApplicati
 		return nil, &NotFoundError{"subnet " + name}
 	}
 	l := newAddressRecordsLoader(r)
-	var files map[string]string
+	settings := decodeSettings(defaultAgentNamespace, nil)
 	if withApplications {
-		if files, _, err = r.readChartConfigMapFiles(ctx); err != nil {
-			l.addWarning(fmt.Errorf("the usual settings are assumed: %w", err))
-		}
+		settings = l.loadSettings(ctx)
 	}
-	v, err := newSubnetView(files)
-	if err != nil {
-		l.addWarning(err)
-	}
+	v := settings.newSubnetView()
 	v.Subnets = subnets
 	calls := []func() error{
 		func() error { return l.loadPools(ctx) },
@@ -52,9 +47,7 @@ func (r *Reader) RecordsOfSubnet(ctx context.Context, name string, withApplicati
 	if l.found.Pools == nil || l.found.Blocks == nil {
 		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of subnets"}
 	}
-	for i := range l.rawPools {
-		v.Pools[l.rawPools[i].Name] = &l.rawPools[i]
-	}
+	v.Pools = byName(l.rawPools)
 	if name == "" {
 		return &SubnetRecords{&l.found, v}, nil
 	}

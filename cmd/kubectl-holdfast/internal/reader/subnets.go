@@ -2,81 +2,52 @@ package reader
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
-	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/audit"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
-	"github.com/holdfast-ipam/holdfast/internal/why"
 )
-
-// newSubnetView returns a view that has only the settings in the files of the chart's ConfigMaps. Without any
-// files, subnets are on, as in the chart. In the files of a release that lacks subnets, they are off.
-func newSubnetView(files map[string]string) (*subnetview.Cluster, error) {
-	v := &subnetview.Cluster{
-		Pools: map[string]*v2beta1.SpiderIPPool{}, Workloads: map[application.ID]*application.Workload{}, Listed: map[subnetview.Listing]bool{},
-		NamespaceLabels: map[string]map[string]string{}, Now: time.Now(),
-	}
-	if files["conf.yml"]+files["subnets.yml"] == "" {
-		v.Settings = application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
-	}
-	agents := why.DefaultAgentSettings()
-	_ = agents.MergeYAML(files["conf.yml"]) // The callers report an invalid conf.yml.
-	v.NoIPv4, v.NoIPv6 = !agents.EnableIPv4, !agents.EnableIPv6
-	if err := yaml.Unmarshal([]byte(files["subnets.yml"]), &v.Settings); err != nil {
-		return v, fmt.Errorf("read subnets.yml: %w", err)
-	}
-	return v, nil
-}
 
 // listSubnets returns the SpiderSubnets by name. A cluster without the kind has none.
 func (r *Reader) listSubnets(ctx context.Context) (map[string]*v2beta1.SpiderSubnet, error) {
-	subnets, err := r.listSubnetsOfInstalledKind(ctx)
-	return subnets, ignoreMissingKind(err)
-}
-
-// listSubnetsOfInstalledKind returns the SpiderSubnets by name, or [ErrNotInstalled] if the cluster lacks the kind.
-func (r *Reader) listSubnetsOfInstalledKind(ctx context.Context) (map[string]*v2beta1.SpiderSubnet, error) {
-	subnets := map[string]*v2beta1.SpiderSubnet{}
-	err := kube.ForEachListed(ctx, r.kinds.Subnets().List, metav1.ListOptions{}, func(s *v2beta1.SpiderSubnet) { subnets[s.Name] = s })
-	return subnets, r.explainAPIError("SpiderSubnets", err)
+	subnets, err := r.subnets(ctx)
+	return byName(subnets), ignoreMissingKind(r.explainAPIError("SpiderSubnets", err))
 }
 
 // loadAddressUse reads the objects that say which addresses a pool can get or lose.
 func (l *addressRecordsLoader) loadAddressUse(ctx context.Context, v *subnetview.Cluster) error {
-	all, r := metav1.ListOptions{}, &v.Records
+	r := &v.Records
 	return runParallel(
 		func() error {
-			return l.turnForbiddenIntoWarning("IPBlocks", kube.ForEachListed(ctx, l.kinds.IPBlocks().List, all,
-				func(b *v1alpha1.IPBlock) { r.Blocks = append(r.Blocks, ipblock.DecodeForCache(b)) }))
+			blocks, err := l.blocks(ctx, "")
+			for _, b := range blocks {
+				r.Blocks = append(r.Blocks, ipblock.DecodeForCache(b))
+			}
+			return l.turnForbiddenIntoWarning("IPBlocks", err)
 		},
 		func() error {
-			return l.turnForbiddenIntoWarning("SpiderEndpoints", kube.ForEachListed(ctx, l.kinds.Endpoints("").List, all,
-				func(e *v2beta1.SpiderEndpoint) { r.Endpoints = append(r.Endpoints, holder.NewEndpoint(e)) }))
+			endpoints, err := l.endpoints(ctx, "", "")
+			for _, e := range endpoints {
+				r.Endpoints = append(r.Endpoints, holder.NewEndpoint(e))
+			}
+			return l.turnForbiddenIntoWarning("SpiderEndpoints", err)
 		},
-		func() error {
-			return l.turnForbiddenIntoWarning("SpiderReservedIPs", kube.ForEachListed(ctx, l.kinds.ReservedIPs().List, all,
-				func(o *v2beta1.SpiderReservedIP) { r.Reserved = append(r.Reserved, o) }))
+		func() (err error) {
+			r.Reserved, err = l.reservations(ctx)
+			return l.turnForbiddenIntoWarning("SpiderReservedIPs", err)
 		},
-		func() error {
-			return l.turnForbiddenIntoWarning("nodes", kube.ForEachListed(ctx, l.kube.Nodes().List, all,
-				func(n *corev1.Node) { r.Nodes = append(r.Nodes, n) }))
+		func() (err error) {
+			r.Nodes, err = l.nodes(ctx, "")
+			return l.turnForbiddenIntoWarning("nodes", err)
 		},
 	)
 }
@@ -96,8 +67,8 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 		func() error { return l.loadNamespaceLabels(ctx, v) },
 		func() error { return l.loadAddressesOfPods(ctx, &v.Records) },
 		func() error {
-			pods, err := l.kube.Pods("").List(ctx, metav1.ListOptions{LabelSelector: controllerSelector, FieldSelector: "status.phase=Running"})
-			v.NoController = err == nil && len(pods.Items) == 0
+			pods, err := l.pods(ctx, "", "status.phase=Running", controllerSelector)
+			v.NoController = err == nil && len(pods) == 0
 			return nil // The answer only makes a message more precise.
 		},
 	}
@@ -119,13 +90,14 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 
 // loadAddressesOfPods reads which addresses pods request after a restore, or may have from another IPAM.
 func (l *addressRecordsLoader) loadAddressesOfPods(ctx context.Context, r *subnetplan.Records) error {
-	err := kube.ForEachListed(ctx, l.kube.Pods("").List, metav1.ListOptions{}, func(pod *corev1.Pod) {
+	pods, err := l.pods(ctx, "", "", "")
+	for _, pod := range pods {
 		if p, _ := holder.PodOf(pod); p.AwaitsSubnet {
 			r.Restored = append(r.Restored, subnetplan.NewRestoredPod(pod))
 		} else {
 			r.Foreign = append(r.Foreign, holder.EvidenceFromPod(&p)...)
 		}
-	})
+	}
 	return l.turnForbiddenIntoWarning("the pods of all namespaces, whose addresses no automatic pool gets", err)
 }
 
@@ -150,9 +122,11 @@ func (l *addressRecordsLoader) loadWorkloads(ctx context.Context, client dynamic
 func (l *addressRecordsLoader) loadNamespaceLabels(ctx context.Context, v *subnetview.Cluster) error {
 	for _, subnet := range v.Subnets {
 		if subnet.Spec.NamespaceAffinity != nil {
-			namespaces := l.metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces"))
-			return l.turnForbiddenIntoWarning("all namespaces, which subnets select by their labels", kube.ForEachListed(ctx, namespaces.List, metav1.ListOptions{},
-				func(n *metav1.PartialObjectMetadata) { v.NamespaceLabels[n.Name] = n.Labels }))
+			namespaces, err := l.namespaces(ctx)
+			for _, n := range namespaces {
+				v.NamespaceLabels[n.Name] = n.Labels
+			}
+			return l.turnForbiddenIntoWarning("all namespaces, which subnets select by their labels", err)
 		}
 	}
 	return nil
@@ -168,30 +142,4 @@ func (l *addressRecordsLoader) loadAddressUseAndApplications(ctx context.Context
 		func() error { return l.loadAddressUse(ctx, v) },
 		func() error { return l.loadApplications(ctx, v, namespaces...) },
 	)
-}
-
-// loadSubnets adds the subnets and their applications to an audit's snapshot, which has its pools and settings.
-// A missing right is only a note, because roles that were written for an earlier release lack it.
-func (s *snapshotBuilder) loadSubnets(ctx context.Context) {
-	v := s.subnets
-	if v == nil || !v.Settings.EnableSubnets {
-		return
-	}
-	for _, pool := range s.snapshot.Pools {
-		v.Pools[pool.Name] = pool.Object
-	}
-	l := newAddressRecordsLoader(s.Reader)
-	var err error
-	if v.Subnets, err = s.listSubnetsOfInstalledKind(ctx); err == nil {
-		err = l.loadAddressUseAndApplications(ctx, v)
-	}
-	switch {
-	case err == nil:
-		s.snapshot.Subnets, s.snapshot.Notes = v, l.found.Warnings
-	case errors.Is(err, ErrNotInstalled):
-	case !isForbidden(err):
-		s.recordReadFailure(0, err)
-	case slices.ContainsFunc(s.snapshot.Pools, func(p audit.Pool) bool { return p.Object.Labels[application.LabelSubnet] != "" }):
-		s.snapshot.Notes = []string{"subnets and automatic pools are not checked: " + err.Error()}
-	}
 }

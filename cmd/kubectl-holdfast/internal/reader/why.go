@@ -74,9 +74,7 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 	if err != nil {
 		return nil, err
 	}
-	for i := range l.rawPools {
-		c.Pools[l.rawPools[i].Name] = &l.rawPools[i]
-	}
+	c.Pools = byName(l.rawPools)
 	for _, request := range l.found.Renumbering {
 		if block := l.found.Blocks[lease.BlockOf(request.Address)]; request.IsPending(&block) {
 			c.Renumbering[request.Address] = request.Describe()
@@ -99,64 +97,29 @@ func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why
 // loadNodes reads the nodes on which the pods may run. For a single pod that stays where it is, it reads only
 // that pod's node.
 func (l *addressRecordsLoader) loadNodes(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
-	o := metav1.ListOptions{}
-	if len(pods) == 1 && pods[0].Spec.NodeName != "" && !affinity.AwaitsFirstStart(pods[0]) {
-		o.FieldSelector = "metadata.name=" + pods[0].Spec.NodeName
+	only := ""
+	if len(pods) == 1 && !affinity.AwaitsFirstStart(pods[0]) {
+		only = pods[0].Spec.NodeName
 	}
-	list, err := l.kube.Nodes().List(ctx, o)
-	if err != nil {
-		return l.turnForbiddenIntoWarning("nodes, so the node rules of pools are not checked", err)
+	nodes, err := l.nodes(ctx, named(only))
+	for _, node := range nodes {
+		c.Nodes = append(c.Nodes, *node)
 	}
-	c.Nodes = list.Items
-	return nil
+	return l.turnForbiddenIntoWarning("nodes, so the node rules of pools are not checked", err)
 }
 
 // loadAgentSettings reads the agents' settings and the nodes' default CNI configuration.
-func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.PoolChoiceInputs) error {
-	c.Settings = why.DefaultAgentSettings()
-	files, namespace, err := l.readChartConfigMapFiles(ctx)
-	if err != nil {
-		l.addWarning(fmt.Errorf("the usual settings are assumed: %w", err))
-		namespace = c.Settings.InstallNamespace
-	}
-	if l.subnets, err = newSubnetView(files); err != nil {
-		l.addWarning(err)
-	}
-	c.Settings.InstallNamespace, c.Settings.NoAutomaticPools = namespace, !l.subnets.Settings.MakesPools()
-	for _, file := range []string{"conf.yml", "settings.yml"} {
-		if err := c.Settings.MergeYAML(files[file]); err != nil {
-			l.addWarning(err)
-		}
-	}
+func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.PoolChoiceInputs) (err error) {
+	settings := l.loadSettings(ctx)
+	c.Settings = settings.AgentSettings
 	for _, file := range []string{"cni.conflist", "default-network.conflist"} {
-		if text, ok := files[file]; ok {
+		if text, ok := settings.files[file]; ok {
 			if c.Networks[""], err = why.ParseNetwork("", text); err != nil {
 				l.addWarning(err)
 			}
 		}
 	}
 	return nil
-}
-
-// readChartConfigMapFiles returns the files of the chart's ConfigMaps, and the namespace of the agents.
-func (r *Reader) readChartConfigMapFiles(ctx context.Context) (files map[string]string, namespace string, err error) {
-	agents, err := r.AgentPodsByNode(ctx, "")
-	if err != nil {
-		return nil, "", err
-	}
-	namespace = defaultAgentNamespace
-	for _, agent := range agents {
-		namespace = agent.Namespace
-	}
-	list, err := r.kube.ConfigMaps(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"})
-	if err != nil {
-		return nil, "", r.explainAPIError("the agents' settings", err)
-	}
-	files = map[string]string{}
-	for _, stored := range list.Items {
-		maps.Copy(files, stored.Data)
-	}
-	return files, namespace, nil
 }
 
 // loadNamespaces reads the metadata of the pods' namespaces, because a namespace's annotations may name
@@ -263,7 +226,7 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 	l := newAddressRecordsLoader(r)
 	err := runParallel(
 		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
-		func() error { return l.loadVirtualMachineEndpoints(ctx, []corev1.Pod{*pod}) },
+		func() error { return l.loadVirtualMachineEndpoints(ctx, []*corev1.Pod{pod}) },
 		func() error { return l.loadPools(ctx) },
 	)
 	if err != nil {

@@ -19,19 +19,12 @@ import (
 // listEndpointsOnce returns the SpiderEndpoints of a namespace by name. Only the first call for a namespace makes a
 // request, and later calls see what [addressRecordsLoader.applyEndpoints] has changed.
 func (l *addressRecordsLoader) listEndpointsOnce(ctx context.Context, namespace string) (map[string]*v2beta1.SpiderEndpoint, error) {
-	if byName, ok := l.endpointsByNamespace[namespace]; ok {
-		return byName, nil
+	if known, ok := l.endpointsByNamespace[namespace]; ok {
+		return known, nil
 	}
-	byName := map[string]*v2beta1.SpiderEndpoint{}
-	l.endpointsByNamespace[namespace] = byName
-	list, err := l.kinds.Endpoints(namespace).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return byName, l.turnForbiddenIntoWarning("SpiderEndpoints", err)
-	}
-	for i := range list.Items {
-		byName[list.Items[i].Name] = &list.Items[i]
-	}
-	return byName, nil
+	stored, err := l.endpoints(ctx, namespace, "")
+	l.endpointsByNamespace[namespace] = byName(stored)
+	return l.endpointsByNamespace[namespace], l.turnForbiddenIntoWarning("SpiderEndpoints", err)
 }
 
 // applyEndpoints keeps the addresses that the SpiderEndpoints of the files request, as the controller would. An

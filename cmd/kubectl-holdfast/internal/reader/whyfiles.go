@@ -81,6 +81,7 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	}
 	plan, scheduling := l.planAndSchedule(ctx, c, workloads)
 	choices, err := l.judgePlan(ctx, plan)
+	r.CheckMasters(ctx, choices)
 	choices = append(choices, c.JudgeUnusedNetworks(networksOfFiles, choices)...)
 	files.Notes = append(files.Notes, l.found.Warnings...)
 	return &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}, err
@@ -134,6 +135,7 @@ func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs
 func (l *addressRecordsLoader) countFreeAddresses(c *why.PoolChoiceInputs) {
 	for _, pool := range l.found.Pools {
 		if c.Free[pool.Name] = l.found.CountFreeAddresses(pool); c.Free[pool.Name] > 0 {
+			c.Pools[pool.Name] = c.Pools[pool.Name].DeepCopy()
 			meta.RemoveStatusCondition(&c.Pools[pool.Name].Status.Conditions, v2beta1.ConditionExhausted)
 		}
 	}

@@ -41,19 +41,20 @@ func (l *addressRecordsLoader) loadSubnetsOfPods(ctx context.Context, c *why.Poo
 	if len(namespaces) == 0 || c.Settings.NoAutomaticPools {
 		return nil
 	}
-	if l.subnets.Subnets, err = l.listSubnets(ctx); isForbidden(err) {
+	v := l.loadSettings(ctx).newSubnetView()
+	if v.Subnets, err = l.listSubnets(ctx); isForbidden(err) {
 		l.addWarning(err)
 		return nil
 	} else if err != nil {
 		return err
 	}
-	l.subnets.Pools = c.Pools
-	return l.completeSubnetView(ctx, c, namespaces)
+	v.Pools = c.Pools
+	return l.completeSubnetView(ctx, c, v, namespaces)
 }
 
 // completeSubnetView reads the applications of the subnets, and makes the view a part of c.
-func (l *addressRecordsLoader) completeSubnetView(ctx context.Context, c *why.PoolChoiceInputs, namespaces []string) error {
-	c.Subnets = l.subnets
+func (l *addressRecordsLoader) completeSubnetView(ctx context.Context, c *why.PoolChoiceInputs, v *subnetview.Cluster, namespaces []string) error {
+	c.Subnets = v
 	err := l.loadAddressUseAndApplications(ctx, c.Subnets, namespaces...)
 	for name, namespace := range c.Namespaces {
 		c.Subnets.NamespaceLabels[name] = namespace.Labels
@@ -64,7 +65,7 @@ func (l *addressRecordsLoader) completeSubnetView(ctx context.Context, c *why.Po
 // applySubnets adds the subnets of the files, and refuses the objects that would conflict with a subnet. It then
 // changes the automatic pools as the controller would. c must have the pools and namespaces of the files.
 func (l *addressRecordsLoader) applySubnets(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) (err error) {
-	v, namespaces := l.subnets, namespacesNamingSubnets(pods)
+	v, namespaces := l.loadSettings(ctx).newSubnetView(), namespacesNamingSubnets(pods)
 	_, subnets := manifest.Accepted[*v2beta1.SpiderSubnet](l.files)
 	pools, _ := manifest.Accepted[*v2beta1.SpiderIPPool](l.files)
 	if !v.Settings.EnableSubnets || len(subnets)+len(pools)+len(namespaces) == 0 {
@@ -78,19 +79,17 @@ func (l *addressRecordsLoader) applySubnets(ctx context.Context, c *why.PoolChoi
 	if isHidden && len(subnets)+len(namespaces) > 0 {
 		l.addWarning(err)
 	}
-	for i := range l.rawPools {
-		v.Pools[l.rawPools[i].Name] = &l.rawPools[i]
-	}
+	v.Pools = byName(l.rawPools)
 	earlier := v.Conflicts()
 	for _, subnet := range subnets {
 		v.Subnets[subnet.Name] = subnet
 	}
 	v.Pools = c.Pools
-	l.refuseNewConflicts(earlier)
+	l.refuseNewConflicts(v.Conflicts(), earlier)
 	if len(namespaces) == 0 || c.Settings.NoAutomaticPools || isHidden {
 		return nil
 	}
-	if err := l.completeSubnetView(ctx, c, namespaces); err != nil || l.files.IsStored {
+	if err := l.completeSubnetView(ctx, c, v, namespaces); err != nil || l.files.IsStored {
 		return err
 	}
 	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](l.files)
@@ -121,8 +120,7 @@ func spiderKind(kind string) schema.GroupKind {
 }
 
 // refuseNewConflicts refuses an object of the files for each conflict that the cluster does not have already.
-func (l *addressRecordsLoader) refuseNewConflicts(earlier map[subnetview.Parties]string) {
-	conflicts := l.subnets.Conflicts()
+func (l *addressRecordsLoader) refuseNewConflicts(conflicts, earlier map[subnetview.Parties]string) {
 	byText := func(x, y subnetview.Parties) int { return cmp.Compare(conflicts[x], conflicts[y]) }
 	for _, p := range slices.SortedFunc(maps.Keys(conflicts), byText) {
 		subnets := spiderKind("SpiderSubnet")

@@ -1,0 +1,127 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/trial"
+)
+
+func (s *cliSession) newTryCommand() *cobra.Command {
+	o, selector := trial.Options{StartTimeout: time.Minute}, ""
+	cmd := &cobra.Command{
+		Use:   "try NETWORK",
+		Short: "Find out whether a network works on the nodes and their switches",
+		Long: "Start a pod in a network on each node, and show what it reaches: its gateway, pods on other nodes, its own node and a\n" +
+			"Service, and with packets of which size. Then move one address to another node, and show how long the gateway takes\n" +
+			"to follow. Each failure has its likely cause, and what to ask of the network team.\n\n" +
+			"The pods run in your namespace, from Holdfast's own image, without privileges. They send only to the pool's gateway\n" +
+			"and to each other. They are removed at the end, also if you interrupt the command.\n\n" +
+			"Exit codes: 0 if all that was tried works, 1 if something fails, 2 if the trial could not run.",
+		Example: `  # On all nodes
+  kubectl holdfast try lan
+  # With a pool that the network does not name, on two nodes, as the second interface
+  kubectl holdfast try kube-system/lan --pool databases --node worker-1,worker-2 --interface net1`,
+		Args:              requireArgs(1, 1, "NETWORK, a name from kubectl get network-attachment-definitions -A"),
+		ValidArgsFunction: onlyFirst(s.completeNames(networks)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o.Network = args[0]
+			report, err := s.runTrial(cmd.Context(), o, selector)
+			if report != nil {
+				err = errors.Join(s.printTrial(report), err)
+			}
+			switch {
+			case err != nil:
+				return &exitError{exitIncomplete, err}
+			case len(report.Failures) > 0:
+				return &exitError{code: exitFailed}
+			case report.IsIncomplete:
+				return &exitError{code: exitIncomplete}
+			}
+			return nil
+		},
+	}
+	s.addOutputFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringSliceVar(&o.Pools, "pool", nil, "the pools of the pods; by default those of the network, or of a pod in it")
+	flags.StringSliceVar(&o.Nodes, "node", nil, "the nodes to try; by default all")
+	flags.StringVarP(&selector, "selector", "l", "", "the labels of the nodes to try, such as rack=a")
+	flags.StringVar(&o.Interface, "interface", "", "eth0 or net1; by default eth0 if the network has the coordinator")
+	flags.DurationVar(&o.StartTimeout, "pod-running-timeout", o.StartTimeout, "how long a pod may take to start")
+	completeFlag(cmd, "pool", s.completeNames(pools))
+	completeFlag(cmd, "node", s.completeNames(nodes))
+	completeFlag(cmd, "interface", fixedWords(trial.FirstInterface, trial.SecondInterface))
+	return cmd
+}
+
+func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector string) (_ *trial.Report, err error) {
+	switch o.Selector, err = labels.Parse(selector); {
+	case err != nil:
+		return nil, fmt.Errorf("--selector is invalid: %w", err)
+	case !slices.Contains([]string{"", trial.FirstInterface, trial.SecondInterface}, o.Interface):
+		return nil, fmt.Errorf("--interface is %q: type eth0 or net1", o.Interface)
+	case o.StartTimeout <= 0:
+		return nil, fmt.Errorf("--pod-running-timeout is %s: type a time such as 2m", o.StartTimeout)
+	}
+	if o.Namespace, err = s.selectedNamespace(); err != nil {
+		return nil, err
+	}
+	r, err := s.newClusterReader()
+	if err != nil {
+		return nil, err
+	}
+	plan, err := trial.NewPlan(ctx, r, o)
+	if err != nil {
+		return nil, err
+	}
+	groups := ""
+	if len(plan.Groups) > 1 {
+		groups = fmt.Sprintf(", on %d nodes at a time", len(plan.Groups[0]))
+	}
+	printWrapped(s.ErrOut, "", 2, fmt.Sprintf("Trying network %s as %s, with pool %s, in namespace %s%s.", plan.Network, plan.Interface, trial.JoinNames(plan.Pools), plan.Namespace, groups))
+	return trial.Run(ctx, r, plan)
+}
+
+func (s *cliSession) printTrial(report *trial.Report) error {
+	a := commandOutput{kind: "Trial", fields: report, items: "nodes", columns: []tableColumn{
+		{name: "NODE"}, {name: "LINK"}, {name: "ADDRESS"}, {name: "GATEWAY"}, {name: "OTHER NODE"}, {name: "OWN NODE"}, {name: "SERVICE"}, {name: "PACKET"},
+	}}
+	for _, row := range report.Rows {
+		address, largest := "-", "-"
+		if row.Address.IsValid() {
+			address = row.Address.String()
+		}
+		if row.LargestPacket > 0 {
+			if largest = strconv.Itoa(row.LargestPacket); row.LargestPacket < row.MTU {
+				largest += " of " + strconv.Itoa(row.MTU)
+			}
+		}
+		a.names = append(a.names, "node/"+row.Node)
+		a.rows = append(a.rows, []string{row.Node, row.Link, address, string(row.Gateway), string(row.OtherNode), string(row.OwnNode), string(row.Service), largest})
+	}
+	if err := s.printInOutputFormat(a); err != nil || !s.printsTable() {
+		return err
+	}
+	if report.Move != nil {
+		fmt.Fprintln(s.Out)
+		printWrapped(s.Out, "", 2, report.Move.String())
+	}
+	for _, f := range report.Failures {
+		fmt.Fprintln(s.Out)
+		printWrapped(s.Out, "", 2, "On "+trial.JoinNames(f.Nodes)+", "+f.Problem+".")
+		for _, line := range [][2]string{{"Likely cause: ", f.Cause}, {"Ask the network team: ", f.Ask}, {"To do: ", f.Do}} {
+			if line[1] != "" {
+				printWrapped(s.Out, "  ", 4, line[0]+line[1]+".")
+			}
+		}
+	}
+	s.printWrappedLines("note", report.Notes)
+	return nil
+}

@@ -1,0 +1,239 @@
+package command
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// explanation is the result of `kubectl holdfast why`.
+type explanation struct {
+	Interfaces []why.InterfacePoolChoice `json:"interfaces"`
+	Scheduling []affinity.Explanation    `json:"scheduling,omitempty"`
+	// Refusal says why the last attempt to give the pod its network has failed, if its pools do not show that.
+	Refusal  string   `json:"refusal,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+
+	pools why.PoolsByName
+}
+
+// getsNoAddress reports whether an interface has no address, and gets none.
+func getsNoAddress(a why.InterfacePoolChoice) bool {
+	return a.Error != "" && !a.Foreign && len(a.Has) == 0
+}
+
+// fails reports whether a pod does not start.
+func (e *explanation) fails() bool {
+	isBlocked := slices.ContainsFunc(e.Scheduling, func(s affinity.Explanation) bool { return s.Blocked })
+	return isBlocked || e.Refusal != "" || slices.ContainsFunc(e.Interfaces, getsNoAddress)
+}
+
+// printExplanation prints sentences by default, with what keeps a pod from starting first. The format wide is a table.
+func (s *cliSession) printExplanation(e *explanation) error {
+	var paragraphs []func()
+	addScheduling := func(isBlocked bool) {
+		for _, scheduling := range e.Scheduling {
+			if scheduling.Blocked == isBlocked {
+				paragraphs = append(paragraphs, func() { printIndentedLines(s.Out, scheduling.Lines()) })
+			}
+		}
+	}
+	addInterfaces := func(fails bool) {
+		for _, i := range e.Interfaces {
+			if getsNoAddress(i) == fails && s.output == "" {
+				paragraphs = append(paragraphs, func() { e.printInterface(s.Out, &i) })
+			}
+		}
+	}
+	if s.output != "" {
+		if err := s.printInOutputFormat(e.table()); err != nil || !s.printsTable() {
+			return err
+		}
+	}
+	if i := e.Interfaces; e.Refusal != "" {
+		paragraphs = append(paragraphs, func() {
+			printWrapped(s.Out, "", 2, fmt.Sprintf("%s/%s got no network at its last attempt: %s", i[0].Namespace, i[0].Pod, e.Refusal))
+		})
+	}
+	addScheduling(true)
+	addInterfaces(true)
+	addInterfaces(false)
+	addScheduling(false)
+	for n, print := range paragraphs {
+		if n > 0 || s.output != "" {
+			fmt.Fprintln(s.Out)
+		}
+		print()
+	}
+	return nil
+}
+
+// printIndentedLines wraps lines, and keeps their indentation.
+func printIndentedLines(out io.Writer, lines []string) {
+	for _, line := range lines {
+		indent := len(line) - len(strings.TrimLeft(line, " "))
+		printWrapped(out, line[:indent], indent+2, line)
+	}
+}
+
+// printInterface prints the answer for an interface, and then its pools.
+func (e *explanation) printInterface(out io.Writer, i *why.InterfacePoolChoice) {
+	for _, sentence := range e.answer(i) {
+		printWrapped(out, "", 2, sentence)
+	}
+	if len(i.Pools) > 0 {
+		printWrapped(out, "  ", 4, "Its pools are named by "+i.From+":")
+	}
+	nameWidth, freeWidth := 0, 0
+	for _, p := range i.Pools {
+		nameWidth, freeWidth = max(nameWidth, len(p.Name)), max(freeWidth, len(formatCount(p.Free)))
+	}
+	for n, p := range i.Pools {
+		order, text := strconv.Itoa(n+1)+".", describeUsablePool(&p, e.pools.IsExhausted(p.Name))
+		if p.Refused != "" {
+			order, text = "-", "refused: it "+p.Refused
+		} else if slices.ContainsFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }) {
+			text = "has its address"
+		}
+		if prefix := fmt.Sprintf("  %3s %-*s  %*d free  ", order, nameWidth, p.Name, freeWidth, p.Free); len(prefix) <= lineWidth/2 {
+			printWrapped(out, prefix, len(prefix), text)
+		} else {
+			printWrapped(out, fmt.Sprintf("  %3s ", order), 8, fmt.Sprintf("%s, %d free, %s", p.Name, p.Free, text))
+		}
+	}
+	for _, p := range i.Automatic {
+		if p.Name != "" || i.Error == "" {
+			printWrapped(out, "  ", 4, describeAutomaticPool(i, &p))
+		}
+	}
+}
+
+// answer returns the sentences that say what an interface has or gets.
+func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
+	pod, place := i.Namespace+"/"+i.Pod, " on "+i.Name
+	if i.Name == "-" {
+		place = ""
+	}
+	if len(i.Nodes) > 0 {
+		place += ", on node " + abbreviateList(i.Nodes)
+	}
+	for _, has := range i.Has {
+		if has.Renumbering != "" {
+			has.Because += ". It is " + has.Renumbering
+		}
+		sentences = append(sentences, fmt.Sprintf("%s has %s%s, of pool %s: %s", pod, has.Address, place, orNone(has.Pool), has.Because))
+	}
+	var usable []string
+	for _, p := range i.Pools {
+		if p.Refused == "" && !e.pools.IsExhausted(p.Name) {
+			usable = append(usable, p.Name)
+		}
+	}
+	switch {
+	case i.Pod == "*":
+		sentences = append(sentences, "No pod gets an address in "+i.Error)
+	case i.Foreign:
+		sentences = append(sentences, fmt.Sprintf("%s needs no pool%s: %s", pod, place, i.Error))
+	case i.Error != "" && len(i.Has) > 0:
+		sentences = append(sentences, fmt.Sprintf("Its next start fails%s: %s", place, i.Error))
+	case i.Error != "":
+		sentences = append(sentences, fmt.Sprintf("%s gets no address%s: %s", pod, place, i.Error))
+	case len(i.Has) > 0:
+	case len(i.Asks) > 0:
+		sentences = append(sentences, fmt.Sprintf("%s can get %s%s", pod, strings.Trim(fmt.Sprint(i.Asks), "[]"), place))
+	case len(usable) > 0:
+		sentences = append(sentences, fmt.Sprintf("%s can get an address%s, of pool %s", pod, place, abbreviateList(usable)))
+	default:
+		sentences = append(sentences, fmt.Sprintf("%s can get an address%s", pod, place))
+	}
+	for _, lost := range i.Loses {
+		sentences = append(sentences, fmt.Sprintf("It loses %s: %s", lost.Address, lost.Because))
+	}
+	return sentences
+}
+
+// table returns the output for all formats but the default. Each row says whether a pod's interface may use one
+// candidate pool.
+func (e *explanation) table() commandOutput {
+	a := commandOutput{
+		kind: "PoolReasons", fields: e, items: "interfaces",
+		columns: []tableColumn{
+			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
+			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},
+		},
+	}
+	for _, i := range e.Interfaces {
+		nodes := "<any>"
+		if len(i.Nodes) > 0 {
+			nodes = abbreviateList(i.Nodes)
+		}
+		line := func(order, pool, free, text string) {
+			a.rows = append(a.rows, []string{i.Namespace + "/" + i.Pod, i.Name, order, pool, free, text, orNone(i.From), nodes})
+		}
+		if i.Error != "" {
+			line("-", "<none>", "-", i.Error)
+		}
+		for _, lost := range i.Loses {
+			line("-", orNone(lost.Pool), "-", fmt.Sprintf("loses %s: %s", lost.Address, lost.Because))
+		}
+		for _, has := range i.Has {
+			if !slices.ContainsFunc(i.Pools, func(p why.CandidatePool) bool { return p.Name == has.Pool }) {
+				line("-", orNone(has.Pool), "-", has.String())
+			}
+		}
+		for n, p := range i.Pools {
+			if p.Refused != "" {
+				line("-", p.Name, strconv.FormatInt(p.Free, 10), "refused: it "+p.Refused)
+				continue
+			}
+			a.names = append(a.names, "spiderippool/"+p.Name)
+			text := describeUsablePool(&p, e.pools.IsExhausted(p.Name))
+			if has := slices.IndexFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }); has >= 0 {
+				text = i.Has[has].String()
+			}
+			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), text)
+		}
+		for _, p := range i.Automatic {
+			if p.Name != "" || i.Error == "" {
+				line("-", orNone(p.Name), "-", describeAutomaticPool(&i, &p))
+			}
+		}
+	}
+	return a
+}
+
+// describeUsablePool says whether a pool that an interface may use has addresses left.
+func describeUsablePool(p *why.CandidatePool, exhausted bool) string {
+	if exhausted {
+		return "exhausted"
+	}
+	if p.Free == 0 {
+		return "exhausted, unless a node still holds an address"
+	}
+	return "can be used"
+}
+
+// describeAutomaticPool says where an automatic pool comes from.
+func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) string {
+	text := fmt.Sprintf("%s has %s from SpiderSubnet %s", p.Application, subnetview.FormatRanges(p.Ranges), p.Subnet)
+	if p.Shortage != "" && !strings.Contains(i.Error, p.Shortage) {
+		text += "; " + p.Shortage
+	}
+	return text
+}
+
+// abbreviateList joins the first few names, and appends the count of the others.
+func abbreviateList(names []string) string {
+	const shown = 3
+	text := strings.Join(names[:min(len(names), shown)], ",")
+	if more := len(names) - shown; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

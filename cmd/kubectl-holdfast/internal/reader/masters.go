@@ -1,0 +1,68 @@
+package reader
+
+import (
+	"context"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// maxNodesAskedForLinks limits the nodes on which `why` looks for a network's master.
+const maxNodesAskedForLinks = 50
+
+// CheckMasters gives an error to each interface that would get an address, and whose network's master is missing on one
+// of its nodes. It asks the ready agents, and passes over those that do not answer.
+func (r *Reader) CheckMasters(ctx context.Context, choices []why.InterfacePoolChoice) {
+	wanted := map[string]bool{}
+	for _, choice := range choices {
+		for _, node := range choice.NodesThatNeedMasters() {
+			wanted[node] = true
+		}
+	}
+	if len(wanted) == 0 {
+		return
+	}
+	agents, _ := r.AgentPodsByNode(ctx, "") // The settings have a warning for that.
+	var asked []*corev1.Pod
+	for _, agent := range sortReadyAgentsFirst(agents) {
+		if wanted[agent.Spec.NodeName] && cluster.IsPodReady(agent) && len(asked) < maxNodesAskedForLinks {
+			asked = append(asked, agent)
+		}
+	}
+	links := r.DescribeNodes(ctx, asked)
+	for i := range choices {
+		choices[i].SetErrorIfMasterIsMissing(links)
+	}
+}
+
+// DescribeNodes returns the links of the nodes whose agents answer.
+func (r *Reader) DescribeNodes(ctx context.Context, agents []*corev1.Pod) map[string]nodeinfo.Links {
+	var mu sync.Mutex
+	byNode := map[string]nodeinfo.Links{}
+	r.forEachAgent(ctx, agents, func(ctx context.Context, agent *corev1.Pod) {
+		if links, err := r.describeNode(ctx, agent); err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			byNode[agent.Spec.NodeName] = links
+		}
+	})
+	return byNode
+}
+
+// LastRefusal returns why the last attempt to give a waiting pod its network has failed. It returns "" if there was
+// none, or if the operator may not read events.
+func (r *Reader) LastRefusal(ctx context.Context, pod *corev1.Pod) string {
+	if !cluster.AwaitsAddress(pod) || pod.Spec.NodeName == "" {
+		return ""
+	}
+	events, _ := r.events(ctx, pod.Namespace, field("involvedObject.uid", string(pod.UID)))
+	if last, ok := refusal.NewExplainer().Latest(events); ok {
+		return last.String()
+	}
+	return ""
+}

@@ -1,0 +1,47 @@
+package reader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// FindNetwork returns the definition of the network NAMESPACE/NAME. For a bare name, it takes the network in the
+// given namespace, or else the only one of that name.
+func (r *Reader) FindNetwork(ctx context.Context, namespace, text string) (*nadv1.NetworkAttachmentDefinition, error) {
+	in, name, isFull := strings.Cut(text, "/")
+	if !isFull {
+		in, name = metav1.NamespaceAll, text
+	}
+	all, err := r.networks(ctx, in)
+	if err := ignoreMissingKind(r.explainAPIError("NetworkAttachmentDefinitions", err)); err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(n *nadv1.NetworkAttachmentDefinition) bool { return n.Name != name })
+	switch own := slices.IndexFunc(all, func(n *nadv1.NetworkAttachmentDefinition) bool { return n.Namespace == namespace }); {
+	case own >= 0:
+		return all[own], nil
+	case len(all) == 1:
+		return all[0], nil
+	case len(all) > 1:
+		return nil, fmt.Errorf("several namespaces have a network %s: type for example %s/%[1]s", name, all[0].Namespace)
+	}
+	return nil, fmt.Errorf("there is no network %s: kubectl get network-attachment-definitions -A lists all", text)
+}
+
+// PodsOf returns the pods of a namespace, or none if they cannot be read.
+func (r *Reader) PodsOf(ctx context.Context, namespace string) []*corev1.Pod {
+	pods, _ := r.pods(ctx, namespace, "", "")
+	return pods
+}
+
+// ImageOfAgent returns the image in which an agent runs.
+func ImageOfAgent(agent *corev1.Pod) string {
+	i := slices.IndexFunc(agent.Spec.Containers, func(c corev1.Container) bool { return c.Name == AgentContainer })
+	return agent.Spec.Containers[max(i, 0)].Image
+}

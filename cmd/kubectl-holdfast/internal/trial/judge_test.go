@@ -1,0 +1,127 @@
+package trial
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/probe"
+)
+
+// world says what happens to the packets between two ends. An end is a node's name, or "gateway".
+type world struct {
+	// drops loses all frames, filters only IP packets, and limit returns the largest that passes, or 0 for any.
+	drops, filters func(from, to string) bool
+	limit          func(from, to string) int
+	// fromNode is what a node sees whose pod does not find the gateway.
+	fromNode *nodeView
+	plugin   string
+}
+
+func touches(ends ...string) func(from, to string) bool {
+	return func(from, to string) bool {
+		return !slices.ContainsFunc(ends, func(end string) bool { return end != from && end != to })
+	}
+}
+
+// observe returns what the pods of the nodes a to e would report.
+func (w world) observe() (seen []*observation) {
+	gateway, names := netip.MustParseAddr("10.0.0.1"), map[netip.Addr]string{}
+	for i, name := range strings.Fields("a b c d e") {
+		prefix := netip.MustParsePrefix(fmt.Sprintf("10.0.0.1%d/24", i))
+		names[prefix.Addr()], names[gateway] = name, "gateway"
+		seen = append(seen, &observation{
+			node: Node{Name: name}, link: nodeinfo.Link{MTU: 1500}, addresses: []address{{prefix, "lan", gateway}},
+			isReady: true, result: probe.Result{ServiceAnswers: true}, fromNode: map[netip.Addr]nodeView{},
+		})
+	}
+	choosePeers(seen)
+	for _, o := range seen {
+		for _, target := range o.targets() {
+			from, to, path := names[target.From], names[target.To], probe.Path{Target: target}
+			path.Resolves = w.drops == nil || !w.drops(from, to)
+			if path.Answers = path.Resolves && (w.filters == nil || !w.filters(from, to)); path.Answers {
+				path.Largest = 1500
+			}
+			if path.Answers && w.limit != nil && w.limit(from, to) > 0 {
+				path.Largest = w.limit(from, to)
+			}
+			o.result.Paths = append(o.result.Paths, path)
+		}
+		if w.fromNode != nil {
+			o.fromNode[gateway] = *w.fromNode
+		}
+	}
+	return seen
+}
+
+func TestFailureIsPutOnItsOwnNodesWithTheCauseThatFits(t *testing.T) {
+	limited := func(size int, on func(from, to string) bool) func(from, to string) int {
+		return func(from, to string) int { return map[bool]int{true: size}[on(from, to)] }
+	}
+	betweenPods := func(_, to string) bool { return to != "gateway" }
+	always := func(_, _ string) bool { return true }
+	onMaster := &nodeView{isMaster: true, findsGateway: true}
+	for name, test := range map[string]struct {
+		world
+		nodes, says string
+	}{
+		"sound":                {world{}, "", ""},
+		"silent router":        {world{filters: touches("gateway")}, "", ""},
+		"MAC filter":           {world{drops: touches("b"), fromNode: onMaster}, "b", "drops the pods' MAC addresses. The node itself"},
+		"MAC filter on all":    {world{drops: always, fromNode: onMaster}, "a b c d e", "drops the pods' MAC addresses. The node itself"},
+		"source guard":         {world{drops: always, fromNode: onMaster, plugin: "ipvlan"}, "a b c d e", "drops the pods' IP addresses"},
+		"no VLAN":              {world{drops: touches("c")}, "c", "not in the VLAN of 10.0.0.0/24"},
+		"wrong gateway":        {world{drops: touches("gateway")}, "a b c d e", "spec.gateway of pool lan is wrong"},
+		"ARP inspection":       {world{drops: touches("gateway"), fromNode: onMaster}, "a b c d e", "the gateway ignores the pods"},
+		"wrong master":         {world{drops: always, fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
+		"wrong master of all":  {world{drops: touches("gateway"), fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
+		"private VLAN":         {world{drops: betweenPods}, "a b c d e", "private VLAN"},
+		"access list":          {world{filters: betweenPods}, "a b c d e", "an access list"},
+		"small MTU of a port":  {world{limit: limited(1400, touches("d"))}, "d", "more than 1400 bytes"},
+		"small MTU of a trunk": {world{limit: limited(1450, betweenPods)}, "a b c d e", "on the way to other nodes"},
+	} {
+		seen := test.observe()
+		move := chooseMove(seen)
+		if move != nil {
+			move.Follows = true
+		}
+		report := judge(&Plan{Plugin: test.plugin, Master: "eno1"}, seen, move)
+		var nodes []string
+		for _, f := range report.Failures {
+			if nodes = append(nodes, f.Nodes...); !strings.Contains(fmt.Sprint(f.diagnosis), test.says) || f.Ask+f.Do == "" {
+				t.Errorf("%s: want %q and a remedy: %+v", name, test.says, f)
+			}
+		}
+		if slices.Sort(nodes); strings.Join(nodes, " ") != test.nodes {
+			t.Errorf("%s: the failures are on %q, want %q: %+v", name, nodes, test.nodes, report.Failures)
+		}
+	}
+}
+
+func TestPodThatCannotBeAskedIsNeitherSoundNorAFaultOfTheNetwork(t *testing.T) {
+	seen := world{}.observe()
+	seen[1].notProbed, seen[1].result = "no answer", probe.Result{}
+	if report := judge(&Plan{}, seen, nil); !report.IsIncomplete || len(report.Failures) > 0 || report.Rows[1].Gateway != NotTried {
+		t.Errorf("the report is %+v", report)
+	}
+}
+
+func TestGroupsLeaveHalfOfThePoolAndNoNodeAlone(t *testing.T) {
+	for addresses, want := range map[int]string{1: "a b c d e", 2: "ab cd de", 3: "ab cd de", 6: "abc de", 8: "abcd de", 10: "abcde"} {
+		var groups []string
+		for _, group := range divide([]Node{{Name: "a"}, {Name: "b"}, {Name: "c"}, {Name: "d"}, {Name: "e"}}, addresses) {
+			names := ""
+			for _, node := range group {
+				names += node.Name
+			}
+			groups = append(groups, names)
+		}
+		if got := strings.Join(groups, " "); got != want {
+			t.Errorf("with %d addresses, the groups are %q, want %q", addresses, got, want)
+		}
+	}
+}

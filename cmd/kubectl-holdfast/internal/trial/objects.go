@@ -1,0 +1,310 @@
+package trial
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/probe"
+	"github.com/holdfast-ipam/holdfast/internal/refusal"
+)
+
+const (
+	containerName = "probe"
+	// A pod with roleProbe is in the network. The one with roleBackend is in the default network, behind the Service.
+	roleProbe, roleBackend = "probe", "backend"
+	instanceLabel          = "app.kubernetes.io/instance"
+	roleLabel              = "app.kubernetes.io/component"
+	// pollInterval is how often the pods are read.
+	pollInterval = 500 * time.Millisecond
+	// ownerLifetime is how long the objects outlive a command that is killed.
+	ownerLifetime = time.Minute
+	// nobody is the user and group of the pods.
+	nobody = 65534
+)
+
+// objects creates and removes the objects of one trial. They all belong to a Job without pods, whose deadline the
+// command keeps extending. If the command is killed, Kubernetes deletes that Job, and with it all else.
+type objects struct {
+	kube      *kube.Clients
+	namespace string
+	// id is the name of the Job and of the Service, and begins those of the pods.
+	id         string
+	owner      metav1.OwnerReference
+	podCount   int
+	endTimeout time.Duration
+	explainer  *refusal.Explainer
+}
+
+func newObjects(client *kube.Clients, namespace string, endTimeout time.Duration) *objects {
+	return &objects{kube: client, namespace: namespace, id: "holdfast-try-" + rand.String(8), endTimeout: endTimeout, explainer: refusal.NewExplainer()}
+}
+
+func (x *objects) jobs(request *rest.Request) *rest.Request {
+	return request.AbsPath("/apis/batch/v1").Namespace(x.namespace).Resource("jobs")
+}
+
+// whileOwned creates the Job, calls run, and removes all objects.
+func (x *objects) whileOwned(ctx context.Context, run func(context.Context) error) error {
+	began := time.Now()
+	// An interrupted request might create the Job after its deletion.
+	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), x.endTimeout)
+	defer cancel()
+	if err := x.createOwner(creating); err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(ctx)
+	var extending sync.WaitGroup
+	extending.Go(func() {
+		for clock.Sleep(running, ownerLifetime/4, nil) {
+			patch := fmt.Sprintf(`{"spec":{"activeDeadlineSeconds":%.0f}}`, (time.Since(began) + ownerLifetime).Seconds())
+			x.jobs(x.kube.REST().Patch(types.MergePatchType)).Name(x.id).Body([]byte(patch)).Do(running) // The next one makes up for a failure.
+		}
+	})
+	err := run(running)
+	stop()
+	extending.Wait()
+	if left := x.removeAll(context.WithoutCancel(ctx)); left != nil {
+		return fmt.Errorf("%v; Kubernetes deletes the objects with the label %s=%s in namespace %s", left, instanceLabel, x.id, x.namespace)
+	}
+	return err
+}
+
+func (x *objects) createOwner(ctx context.Context) error {
+	template := x.newPod(Node{image: "none"}, "owner", nil)
+	job := &batchv1.Job{
+		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: metav1.ObjectMeta{Name: x.id, Labels: template.Labels},
+		Spec: batchv1.JobSpec{
+			Parallelism: new(int32(0)), Completions: new(int32(1)), Template: corev1.PodTemplateSpec{Spec: template.Spec},
+			ActiveDeadlineSeconds: new(int64(ownerLifetime.Seconds())), TTLSecondsAfterFinished: new(int32(0)),
+		},
+	}
+	result := x.jobs(x.kube.REST().Post()).SetHeader("Content-Type", "application/json").SetHeader("Accept", "application/json").Body([]byte(encode(job))).Do(ctx)
+	if err := result.Error(); err != nil {
+		return fmt.Errorf("create the Job that owns the trial's pods: %w", err)
+	}
+	text, _ := result.Raw()
+	err := json.Unmarshal(text, job)
+	x.owner = metav1.OwnerReference{APIVersion: "batch/v1", Kind: "Job", Name: x.id, UID: job.UID}
+	return err
+}
+
+// removeAll removes the objects, and waits until the pods have released their addresses.
+func (x *objects) removeAll(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*x.endTimeout)
+	defer cancel()
+	errService := x.kube.Services(x.namespace).Delete(ctx, x.id, metav1.DeleteOptions{})
+	errJob := x.jobs(x.kube.REST().Delete()).Name(x.id).Param("propagationPolicy", string(metav1.DeletePropagationBackground)).Do(ctx).Error()
+	return errors.Join(ignoreNotFound(errService), ignoreNotFound(errJob), x.deletePods(ctx, roleProbe+","+roleBackend))
+}
+
+func ignoreNotFound(err error) error {
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	return err
+}
+
+// deletePods deletes the pods with some roles, and waits until they are gone.
+func (x *objects) deletePods(ctx context.Context, roles string) error {
+	pods, selector := x.kube.Pods(x.namespace), fmt.Sprintf("%s=%s,%s in (%s)", instanceLabel, x.id, roleLabel, roles)
+	for end := time.Now().Add(x.endTimeout); ; {
+		left, err := pods.List(ctx, metav1.ListOptions{LabelSelector: selector})
+		if err != nil || len(left.Items) == 0 {
+			return err
+		}
+		for _, pod := range left.Items {
+			if pod.DeletionTimestamp == nil {
+				err = errors.Join(err, ignoreNotFound(pods.Delete(ctx, pod.Name, metav1.DeleteOptions{})))
+			}
+		}
+		if first := &left.Items[0]; err == nil && time.Now().After(end) {
+			err = fmt.Errorf("pod %s on node %s has not ended within %s", first.Name, first.Spec.NodeName, x.endTimeout)
+		}
+		if err != nil || !clock.Sleep(ctx, pollInterval, nil) {
+			return cmp.Or(err, ctx.Err())
+		}
+	}
+}
+
+func (x *objects) meta(name, role string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{
+		Namespace: x.namespace, Name: name, OwnerReferences: []metav1.OwnerReference{x.owner},
+		Labels: map[string]string{"app.kubernetes.io/name": "holdfast-try", instanceLabel: x.id, roleLabel: role},
+	}
+}
+
+// newPod returns a pod that runs a subcommand of `holdfast` on a node. Without a plan, it is in the default network.
+// It fits the Pod Security level restricted, and asks service meshes to leave it alone.
+func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *corev1.Pod {
+	limits := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1"), corev1.ResourceMemory: resource.MustParse("128Mi")}
+	pod := &corev1.Pod{ObjectMeta: x.meta(fmt.Sprint(x.id, "-", x.podCount), role), Spec: corev1.PodSpec{
+		NodeName: node.Name, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
+		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
+		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false),
+		SecurityContext: &corev1.PodSecurityContext{
+			RunAsNonRoot: new(true), RunAsUser: new(int64(nobody)), RunAsGroup: new(int64(nobody)),
+			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+			Sysctls:        []corev1.Sysctl{{Name: "net.ipv4.ping_group_range", Value: fmt.Sprint(nobody, " ", nobody)}},
+		},
+		Containers: []corev1.Container{{
+			Name: containerName, Image: node.image, ImagePullPolicy: corev1.PullIfNotPresent, Command: []string{reader.ImageCLI}, Args: args,
+			TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
+			Resources: corev1.ResourceRequirements{
+				Limits: limits, Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("16Mi")},
+			},
+			SecurityContext: &corev1.SecurityContext{
+				AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+			},
+		}},
+	}}
+	x.podCount++
+	maps.Copy(pod.Labels, map[string]string{"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"})
+	pod.Annotations = map[string]string{"linkerd.io/inject": "disabled"}
+	if plan != nil {
+		if maps.Copy(pod.Annotations, plan.annotations); plan.device != "" {
+			limits[plan.device] = resource.MustParse("1")
+		}
+	}
+	return pod
+}
+
+// newServerPod returns a pod that answers the others. It is ready once its own node has reached it.
+func (x *objects) newServerPod(node Node, role string, plan *Plan) *corev1.Pod {
+	pod := x.newPod(node, role, plan, "probe-server", "--token", x.id)
+	pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
+		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(probe.Port)}}, PeriodSeconds: 1,
+	}
+	return pod
+}
+
+func (x *objects) createPod(ctx context.Context, pod *corev1.Pod) (*corev1.Pod, error) {
+	created, err := x.kube.Pods(x.namespace).Create(ctx, pod, metav1.CreateOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("create a pod for node %s: %w", pod.Spec.NodeName, err)
+	}
+	return created, nil
+}
+
+func (x *objects) podNamed(name string) *corev1.Pod {
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: x.namespace, Name: name}}
+}
+
+// createService creates the Service of the backend, and returns its addresses.
+func (x *objects) createService(ctx context.Context) (addresses []netip.Addr, err error) {
+	service, err := x.kube.Services(x.namespace).Create(ctx, &corev1.Service{ObjectMeta: x.meta(x.id, roleBackend), Spec: corev1.ServiceSpec{
+		Selector: map[string]string{instanceLabel: x.id, roleLabel: roleBackend}, Ports: []corev1.ServicePort{{Port: probe.Port}},
+		PublishNotReadyAddresses: true, IPFamilyPolicy: new(corev1.IPFamilyPolicyPreferDualStack),
+	}}, metav1.CreateOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("create a Service: %w", err)
+	}
+	for _, text := range service.Spec.ClusterIPs {
+		if addr, err := netip.ParseAddr(text); err == nil {
+			addresses = append(addresses, addr)
+		}
+	}
+	return addresses, nil
+}
+
+// awaitPods waits until each pod is done, or will never be. For the pods that are not done, it returns why.
+func (x *objects) awaitPods(ctx context.Context, names []string, patience time.Duration, isDone func(*corev1.Pod) bool) (map[string]string, error) {
+	for end := time.Now().Add(patience); ; {
+		list, err := x.kube.Pods(x.namespace).List(ctx, metav1.ListOptions{LabelSelector: instanceLabel + "=" + x.id})
+		if err != nil {
+			return nil, fmt.Errorf("list the trial's pods: %w", err)
+		}
+		why, mayChange := map[string]string{}, false
+		for _, name := range names {
+			why[name] = "another program has deleted the pod"
+		}
+		events := sync.OnceValue(func() map[types.UID][]*corev1.Event { return x.listWarnings(ctx) })
+		for i := range list.Items {
+			switch pod := &list.Items[i]; {
+			case why[pod.Name] == "":
+			case isDone(pod):
+				delete(why, pod.Name)
+			default:
+				text, isFinal := x.explainWait(pod, patience, events)
+				why[pod.Name], mayChange = text, mayChange || !isFinal
+			}
+		}
+		if !mayChange || time.Now().After(end) {
+			return why, nil
+		}
+		if !clock.Sleep(ctx, pollInterval, nil) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// listWarnings returns the warnings about the namespace's pods. Without them, a refused pod is noticed only later.
+func (x *objects) listWarnings(ctx context.Context) map[types.UID][]*corev1.Event {
+	byPod := map[types.UID][]*corev1.Event{}
+	_ = kube.ForEachListed(ctx, x.kube.Events(x.namespace).List, metav1.ListOptions{FieldSelector: "type=Warning,involvedObject.kind=Pod"}, func(e *corev1.Event) {
+		if strings.HasPrefix(e.InvolvedObject.Name, x.id) {
+			byPod[e.InvolvedObject.UID] = append(byPod[e.InvolvedObject.UID], e)
+		}
+	})
+	return byPod
+}
+
+// explainWait says why a pod is not done, and whether it is useless to wait.
+func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) (text string, isFinal bool) {
+	if ended := terminationOf(pod); ended != nil {
+		if strings.Contains(ended.Message, "No help topic") {
+			return "the node's image of Holdfast is too old for a trial: upgrade the chart", true
+		}
+		return fmt.Sprintf("its program has ended with code %d: %s", ended.ExitCode, ended.Message), true
+	}
+	if pod.Status.Phase == corev1.PodFailed {
+		return "the kubelet refuses it: " + cmp.Or(pod.Status.Message, pod.Status.Reason), true
+	}
+	for _, c := range pod.Status.ContainerStatuses {
+		if w := c.State.Waiting; w != nil && w.Message != "" {
+			return w.Reason + ": " + w.Message, true
+		}
+	}
+	text = fmt.Sprintf("it is still %s after %s, which --pod-running-timeout extends", pod.Status.Phase, patience)
+	if pod.Status.PodIP != "" {
+		return text, false
+	}
+	warnings := events()[pod.UID]
+	if last, ok := x.explainer.Latest(warnings); ok {
+		return last.String(), !last.IsTransient
+	}
+	if len(warnings) > 0 {
+		text += ": " + slices.MaxFunc(warnings, func(x, y *corev1.Event) int { return x.LastTimestamp.Compare(y.LastTimestamp.Time) }).Message
+	}
+	return text, false
+}
+
+func terminationOf(pod *corev1.Pod) *corev1.ContainerStateTerminated {
+	for _, c := range pod.Status.ContainerStatuses {
+		if c.Name == containerName {
+			return c.State.Terminated
+		}
+	}
+	return nil
+}

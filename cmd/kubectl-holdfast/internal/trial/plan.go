@@ -1,0 +1,274 @@
+package trial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+const (
+	// FirstInterface and SecondInterface are the interfaces that a trial can use.
+	FirstInterface, SecondInterface = "eth0", "net1"
+	defaultNetworkAnnotation        = "v1.multus-cni.io/default-network"
+	deviceAnnotation                = "k8s.v1.cni.cncf.io/resourceName"
+	// maxGroupSize limits the pods that run at the same time.
+	maxGroupSize = 100
+	// shownNames limits the names in a message.
+	shownNames = 5
+)
+
+// Options are the user's choices.
+type Options struct {
+	// Network is NAME or NAMESPACE/NAME. Namespace is that of the pods.
+	Network, Namespace string
+	// Interface is FirstInterface, SecondInterface, or empty for the one that suits the network.
+	Interface    string
+	Pools, Nodes []string
+	Selector     labels.Selector
+	// StartTimeout is how long a pod may take to start, or to end.
+	StartTimeout time.Duration
+}
+
+// Plan says what a trial does. Its Options have the full name of the network, and the interface and pools in use.
+type Plan struct {
+	Options
+	// Plugin is the network's main plugin, and Master its link on the nodes. Either may be empty.
+	Plugin, Master string
+	HasCoordinator bool
+	// Groups has the nodes that are tried at the same time. A node may be in two groups, so that each has a peer.
+	Groups [][]Node
+	// Skipped says by name why a node is not tried.
+	Skipped map[string]string
+
+	annotations map[string]string
+	// device is the resource of which each pod needs one, or empty.
+	device corev1.ResourceName
+	pools  why.PoolsByName
+}
+
+// Node is a node that is tried.
+type Node struct {
+	Name   string
+	labels map[string]string
+	agent  *corev1.Pod
+	// image is that of the node's agent, so that nothing is pulled.
+	image string
+}
+
+// NewPlan plans a trial. It fails if no pod could get an address.
+func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
+	definition, err := r.FindNetwork(ctx, o.Namespace, o.Network)
+	if err != nil {
+		return nil, err
+	}
+	o.Network = definition.Namespace + "/" + definition.Name
+	network, err := why.ParseNetwork(o.Network, definition.Spec.Config)
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{
+		Options: o, Plugin: network.Plugin, Master: network.Config.Link, HasCoordinator: network.HasCoordinator,
+		device: corev1.ResourceName(definition.Annotations[deviceAnnotation]), Skipped: map[string]string{},
+	}
+	if p.Interface == "" && p.HasCoordinator { // Without the coordinator, eth0 would reach neither its node nor a Service.
+		p.Interface = FirstInterface
+	}
+	p.Interface = cmp.Or(p.Interface, SecondInterface)
+	p.annotations = map[string]string{nadv1.NetworkAttachmentAnnot: encode([]map[string]string{{"namespace": definition.Namespace, "name": definition.Name}})}
+	if p.Interface == FirstInterface {
+		p.annotations = map[string]string{defaultNetworkAnnotation: p.annotations[nadv1.NetworkAttachmentAnnot]}
+	}
+	model := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: "holdfast-try", Annotations: p.annotations},
+		Spec:       corev1.PodSpec{Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}},
+	}
+	inputs, _, err := r.LoadPoolChoiceInputs(ctx, []*corev1.Pod{model})
+	if err != nil {
+		return nil, err
+	}
+	p.pools = inputs.Pools
+	if err := p.namePools(ctx, r, inputs, &network); err != nil {
+		return nil, err
+	}
+	choices, err := inputs.ExplainPoolChoices(model)
+	if err != nil {
+		return nil, err
+	}
+	return p, p.chooseNodes(ctx, r, inputs.Nodes, slices.DeleteFunc(choices, func(c why.InterfacePoolChoice) bool { return c.Name != p.Interface }))
+}
+
+// namePools annotates the pods with the pools of the flag. If there are none, and the network names none, it takes those
+// of a pod in the network. A default pool is rarely meant, because it usually serves another network.
+func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, network *why.NetworkIPAMSettings) error {
+	namesPools := len(network.IPv4)+len(network.IPv6) > 0
+	hasOtherIPAM := network.IPAM != "" && network.IPAM != "spiderpool"
+	if len(p.Pools) == 0 && !namesPools && !hasOtherIPAM && len(p.pools.Default()) < len(p.pools) {
+		if p.Pools = poolsOfPodIn(r.PodsOf(ctx, p.Namespace), inputs, p.Network); len(p.Pools) == 0 {
+			return fmt.Errorf("network %s names no pool: choose one with --pool (%s)", p.Network, holder.JoinFirstNames(slices.Sorted(maps.Keys(p.pools)), shownNames))
+		}
+	}
+	entry := map[string][]string{}
+	for _, name := range p.Pools {
+		pool, ok := p.pools[name]
+		if !ok {
+			return fmt.Errorf("there is no pool %s: kubectl get spiderippools lists all", name)
+		}
+		key := fmt.Sprint("ipv", pool.Spec.Family())
+		entry[key] = append(entry[key], name)
+	}
+	if len(entry) > 0 {
+		named := map[string]any{"interface": p.Interface}
+		for key, names := range entry {
+			named[key] = names
+		}
+		p.annotations[selection.PoolListAnnotation] = encode([]any{named})
+	}
+	return nil
+}
+
+// poolsOfPodIn returns the pools that the first pod in a network names for it.
+func poolsOfPodIn(pods []*corev1.Pod, inputs *why.PoolChoiceInputs, network string) (names []string) {
+	for _, pod := range pods {
+		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
+		for _, ifname := range decoded.InterfacesWithAnnotatedPools() {
+			if why.MultusNetworkOfInterface(decoded, ifname, inputs.Settings.ClusterNetwork) != network {
+				continue
+			}
+			in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, Pools: inputs.Pools, Namespace: &metav1.PartialObjectMetadata{}}
+			pools, _ := in.NamedPools()
+			for _, pool := range pools {
+				names = append(names, pool.Name)
+			}
+			if len(names) > 0 {
+				return names
+			}
+		}
+	}
+	return nil
+}
+
+// chooseNodes divides the selected nodes into groups, and records why it skips the others.
+func (p *Plan) chooseNodes(ctx context.Context, r *reader.Reader, all []corev1.Node, choices []why.InterfacePoolChoice) error {
+	agents, err := r.AgentPodsByNode(ctx, "")
+	if err != nil {
+		return err
+	}
+	for _, name := range p.Nodes {
+		if !slices.ContainsFunc(all, func(n corev1.Node) bool { return n.Name == name }) {
+			return fmt.Errorf("there is no node %s: kubectl get nodes lists all", name)
+		}
+	}
+	choiceOn := map[string]*why.InterfacePoolChoice{}
+	for i, choice := range choices {
+		for _, name := range choice.Nodes {
+			choiceOn[name] = &choices[i]
+		}
+	}
+	var nodes []Node
+	used := map[*why.InterfacePoolChoice]bool{}
+	for _, node := range all {
+		isNamed := len(p.Nodes) == 0 || slices.Contains(p.Nodes, node.Name)
+		choice, agent := cmp.Or(choiceOn[node.Name], &choices[0]), agents[node.Name]
+		switch {
+		case !isNamed || !p.Selector.Matches(labels.Set(node.Labels)):
+		case choice.Error != "":
+			p.Skipped[node.Name] = explainChoice(choice)
+		case !cluster.IsKubeletReporting(&node):
+			p.Skipped[node.Name] = "the node is down"
+		case agent == nil:
+			p.Skipped[node.Name] = "it has no agent: kubectl holdfast status says why"
+		default:
+			nodes, used[choice] = append(nodes, Node{Name: node.Name, labels: node.Labels, agent: agent, image: reader.ImageOfAgent(agent)}), true
+		}
+	}
+	if len(nodes) == 0 {
+		if names := slices.Sorted(maps.Keys(p.Skipped)); len(names) > 0 {
+			return fmt.Errorf("no node can be tried: on %s, %s", names[0], p.Skipped[names[0]])
+		}
+		return errors.New("no node is selected: check --node and --selector")
+	}
+	left, err := p.countAddressesLeft(ctx, r, slices.Collect(maps.Keys(used)))
+	p.Groups = divide(nodes, left)
+	return err
+}
+
+func explainChoice(choice *why.InterfacePoolChoice) string {
+	for _, pool := range choice.Pools {
+		if pool.Refused != "" {
+			return "pool " + pool.Name + " " + pool.Refused
+		}
+	}
+	return choice.Error
+}
+
+// countAddressesLeft returns how many pods each group of nodes has addresses for, and lists the pools in the plan.
+func (p *Plan) countAddressesLeft(ctx context.Context, r *reader.Reader, choices []*why.InterfacePoolChoice) (int, error) {
+	least, pools := int64(2*maxGroupSize), map[string]bool{}
+	for _, choice := range choices {
+		for _, version := range []int64{4, 6} {
+			names, left := choice.UsablePoolsIfAllExhausted(p.pools, version, func(string) bool { return true }), int64(0)
+			for _, name := range names {
+				n, err := r.CountObtainableAddresses(ctx, name)
+				if err != nil {
+					return 0, err
+				}
+				left, pools[name] = left+min(n, least), true
+			}
+			if len(names) > 0 && left == 0 {
+				return 0, fmt.Errorf("pool %s has no address left: add some to its spec.ips, or choose another one with --pool", strings.Join(names, ", "))
+			} else if len(names) > 0 {
+				least = min(least, left)
+			}
+		}
+	}
+	p.Pools = slices.Sorted(maps.Keys(pools))
+	return int(least), nil
+}
+
+// divide returns groups that leave half of the addresses to other pods, unless two pods need more. A last node that
+// would be alone is joined by the one before it.
+func divide(nodes []Node, addresses int) [][]Node {
+	size := max(addresses/2, min(addresses, 2), 1)
+	groups := slices.Collect(slices.Chunk(nodes, size))
+	if last := len(groups) - 1; last > 0 && size > 1 && len(groups[last]) == 1 {
+		groups[last] = nodes[len(nodes)-2:]
+	}
+	return groups
+}
+
+// address is an address of a pod, with the pool and the gateway that it has on its node.
+type address struct {
+	prefix  netip.Prefix
+	pool    string
+	gateway netip.Addr
+}
+
+// describeAddress reports false for an address that is in none of the plan's pools, such as one from a router.
+func (p *Plan) describeAddress(node Node, prefix netip.Prefix) (address, bool) {
+	for _, name := range p.Pools {
+		spec, err := p.pools[name].Spec.OnNode(node.labels)
+		if err == nil && spec.Has(prefix.Addr()) {
+			gateway, _ := netip.ParseAddr(spec.Gateway) // A pool may have none.
+			return address{prefix, name, gateway}, true
+		}
+	}
+	return address{}, false
+}
