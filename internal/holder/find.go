@@ -71,6 +71,9 @@ func (p *EvidencePolicy) addBlock(t *EvidenceByAddress, b *ipblock.Object, endpo
 		if !p.scope.contains(e.Addr) || !slices.Contains(p.pins, e.Holder.Kind) {
 			continue
 		}
+		if _, leased := b.Block.LesseeOf(e.Addr); leased && e.Holder.Kind == lease.HolderPod && p.endpointsReplacePins {
+			e.Pinned, e.PodEnded = false, true // The pod may only wait for the address, so one that uses it comes first.
+		}
 		var endpoint *Endpoint
 		if endpointOf != nil {
 			endpoint = endpointOf(e.Holder)

@@ -83,6 +83,12 @@ func TestPoliciesDifferOnlyAsThisTableSays(t *testing.T) {
 			s.pod("a", false)
 		}, "vm vm vm vm a a a"},
 		{"a pod that waits for a static address", own, func(s *scene) { s.pin(lease.HolderPod, "a") }, "- - a a - - -"},
+		{"the same, and the pod that has the address", own, func(s *scene) {
+			s.pin(lease.HolderPod, "a")
+			s.records.Blocks[0].Block.Leases = []lease.Lease{{Node: lease.Node{Name: "worker"}, Addrs: 1 << lease.Offset(s.addr)}}
+			s.endpoint("b", "Deployment", "blue")
+			s.pod("b", true)
+		}, "b b b b b b b"},
 		{"an IPAMClaim", own, func(s *scene) { s.pin(lease.HolderIPAMClaim, "c") }, "- - c c - - -"},
 		{"an IPAMClaim and its pod", own, func(s *scene) {
 			s.pin(lease.HolderIPAMClaim, "c")
