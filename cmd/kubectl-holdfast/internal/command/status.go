@@ -134,7 +134,7 @@ func (s *cliSession) printStatus(report *health.Report, version string) error {
 	}
 	fmt.Fprintln(s.Out)
 	for _, lack := range lacks {
-		printWrapped(s.Out, "", 2, fmt.Sprintf("%s has no ready %s: %s", lack.Node, lack.Component, lack.Why))
+		printWrapped(s.Out, "", 2, lack.String())
 	}
 	if more := len(report.Nodes) - len(lacks); more > 0 {
 		fmt.Fprintf(s.Out, "-o wide lists %d more.\n", more)

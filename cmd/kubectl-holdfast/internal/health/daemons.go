@@ -105,6 +105,13 @@ func (d *Daemons) judgeDaemon(name string) (Component, []Lack) {
 			c.Versions[versionOf(pod)]++
 		}
 	}
+	for _, pod := range d.Pods[name] {
+		serving := pods[cluster.NodeOfDaemonPod(pod)]
+		isNext := pod != serving && pod.DeletionTimestamp == nil && !cluster.HasTerminalPhase(pod) && !cluster.IsPodReady(pod)
+		if isNext && cluster.IsPodReady(serving) {
+			lacks = append(lacks, Lack{Node: serving.Spec.NodeName, Component: name, Why: explainPod(pod), HasEarlierPod: true})
+		}
+	}
 	if c.Ready < c.Wanted || c.Ready == 0 {
 		c.Verdict = Failing
 	}
@@ -222,7 +229,10 @@ func explainPod(pod *corev1.Pod) string {
 	if pod.DeletionTimestamp != nil {
 		return "pod " + pod.Name + " is ending"
 	}
-	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+	// A container that runs may only wait for one that does not.
+	running := slices.DeleteFunc(slices.Clone(pod.Status.ContainerStatuses), func(c corev1.ContainerStatus) bool { return c.State.Running == nil })
+	others := slices.DeleteFunc(slices.Clone(pod.Status.ContainerStatuses), func(c corev1.ContainerStatus) bool { return c.State.Running != nil })
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, others, running) {
 		ended := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
 		switch {
 		case c.Ready:

@@ -87,6 +87,16 @@ type Lack struct {
 	Why       string `json:"why"`
 	// IsIntended is set if the component's DaemonSet leaves the node out. That is no fault.
 	IsIntended bool `json:"intended,omitempty"`
+	// HasEarlierPod is set if only the pod of a rollout is not ready, and the one before it still serves.
+	HasEarlierPod bool `json:"hasEarlierPod,omitempty"`
+}
+
+// String returns a sentence.
+func (l Lack) String() string {
+	if l.HasEarlierPod {
+		return fmt.Sprintf("%s keeps its earlier %s, because the next one is not ready: %s", l.Node, l.Component, l.Why)
+	}
+	return fmt.Sprintf("%s has no ready %s: %s", l.Node, l.Component, l.Why)
 }
 
 // Has reports whether a component has a verdict.

@@ -57,13 +57,19 @@ func TestStatusSaysWhatFailsAndWhere(t *testing.T) {
 				LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", Message: "starts\nport in use\n"}},
 			}}}
 		}, true, "b agent: container agent has ended with code 1 (Error: port in use): see kubectl -n kube-system logs agent-b -c agent"},
+		"second container": {func(c *Cluster) {
+			c.Pods[Multus][1].Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
+				{Name: "config", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
+				{Name: "multus", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ErrImagePull"}}},
+			}}
+		}, true, "b multus: container multus waits: ErrImagePull"},
 		"no pod": {func(c *Cluster) { c.Pods[Multus] = c.Pods[Multus][:1] }, true, "b multus: it has no pod"},
 		"dead node": {func(c *Cluster) {
 			c.Nodes[1].Status.Conditions[0].Status, c.Pods[Agent][1].Status.Conditions = "Unknown", nil
 		}, true, "b agent: the node is down"},
 		"surge": {func(c *Cluster) {
-			c.Pods[Multus] = append(c.Pods[Multus], &corev1.Pod{Spec: c.Pods[Multus][0].Spec})
-		}, false, "multus ok 2/2"},
+			c.Pods[Multus] = append(c.Pods[Multus], &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "next"}, Spec: c.Pods[Multus][0].Spec})
+		}, false, "a multus: pod next is not ready"},
 		"node left out": {func(c *Cluster) {
 			c.Sets[0].Spec.Template.Spec.NodeSelector, c.Pods[Agent] = map[string]string{"name": "a"}, c.Pods[Agent][:1]
 		}, false, "b agent: the nodeSelector, affinity or tolerations of DaemonSet agent leave the node out"},

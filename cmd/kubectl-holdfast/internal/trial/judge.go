@@ -269,13 +269,13 @@ func (v *verdicts) judgePeers(o *observation, a address, gateway Outcome) Outcom
 	return Fails
 }
 
-// judgeSizes returns the size of the largest packet that passes on all ways. A way does not count if its other end has the
-// same limit towards its gateway, and this end has not.
+// judgeSizes returns the size of the largest packet that passes on all ways. A way does not count if its other end has a
+// lower limit towards its gateway than this end, because that node has the failure.
 func (v *verdicts) judgeSizes(o *observation, a address) (largest int) {
 	toGateway, _ := o.pathTo(a.gateway)
 	largest, to := toGateway.Largest, "the gateway"
 	for _, p := range o.peerPaths(a) {
-		isLimitOfPeer := p.toGateway.Largest > 0 && p.toGateway.Largest <= p.Largest && p.Largest < toGateway.Largest
+		isLimitOfPeer := p.toGateway.Largest > 0 && p.toGateway.Largest < toGateway.Largest
 		isLower := p.Largest < largest || largest == 0
 		if p.Largest > 0 && isLower && !isLimitOfPeer {
 			largest, to = p.Largest, "other nodes"

@@ -69,19 +69,22 @@ func TestFailureIsPutOnItsOwnNodesWithTheCauseThatFits(t *testing.T) {
 		world
 		nodes, says string
 	}{
-		"sound":                {world{}, "", ""},
-		"silent router":        {world{filters: touches("gateway")}, "", ""},
-		"MAC filter":           {world{drops: touches("b"), fromNode: onMaster}, "b", "drops the pods' MAC addresses. The node itself"},
-		"MAC filter on all":    {world{drops: always, fromNode: onMaster}, "a b c d e", "drops the pods' MAC addresses. The node itself"},
-		"source guard":         {world{drops: always, fromNode: onMaster, plugin: "ipvlan"}, "a b c d e", "drops the pods' IP addresses"},
-		"no VLAN":              {world{drops: touches("c")}, "c", "not in the VLAN of 10.0.0.0/24"},
-		"wrong gateway":        {world{drops: touches("gateway")}, "a b c d e", "spec.gateway of pool lan is wrong"},
-		"ARP inspection":       {world{drops: touches("gateway"), fromNode: onMaster}, "a b c d e", "the gateway ignores the pods"},
-		"wrong master":         {world{drops: always, fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
-		"wrong master of all":  {world{drops: touches("gateway"), fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
-		"private VLAN":         {world{drops: betweenPods}, "a b c d e", "private VLAN"},
-		"access list":          {world{filters: betweenPods}, "a b c d e", "an access list"},
-		"small MTU of a port":  {world{limit: limited(1400, touches("d"))}, "d", "more than 1400 bytes"},
+		"sound":               {world{}, "", ""},
+		"silent router":       {world{filters: touches("gateway")}, "", ""},
+		"MAC filter":          {world{drops: touches("b"), fromNode: onMaster}, "b", "drops the pods' MAC addresses. The node itself"},
+		"MAC filter on all":   {world{drops: always, fromNode: onMaster}, "a b c d e", "drops the pods' MAC addresses. The node itself"},
+		"source guard":        {world{drops: always, fromNode: onMaster, plugin: "ipvlan"}, "a b c d e", "drops the pods' IP addresses"},
+		"no VLAN":             {world{drops: touches("c")}, "c", "not in the VLAN of 10.0.0.0/24"},
+		"wrong gateway":       {world{drops: touches("gateway")}, "a b c d e", "spec.gateway of pool lan is wrong"},
+		"ARP inspection":      {world{drops: touches("gateway"), fromNode: onMaster}, "a b c d e", "the gateway ignores the pods"},
+		"wrong master":        {world{drops: always, fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
+		"wrong master of all": {world{drops: touches("gateway"), fromNode: &nodeView{link: nodeinfo.Link{Name: "eno2"}, findsGateway: true}}, "a b c d e", "make eno2 the network's master"},
+		"private VLAN":        {world{drops: betweenPods}, "a b c d e", "private VLAN"},
+		"access list":         {world{filters: betweenPods}, "a b c d e", "an access list"},
+		"small MTU of a port": {world{limit: limited(1400, touches("d"))}, "d", "more than 1400 bytes"},
+		"the same, unevenly": {world{limit: func(from, to string) int {
+			return limited(map[bool]int{true: 1404, false: 1400}[to == "gateway"], touches("d"))(from, to)
+		}}, "d", "more than 1400 bytes"},
 		"small MTU of a trunk": {world{limit: limited(1450, betweenPods)}, "a b c d e", "on the way to other nodes"},
 	} {
 		seen := test.observe()

@@ -105,7 +105,7 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.pools = inputs.Pools
-	if err := p.namePools(ctx, r, inputs, &network); err != nil {
+	if err := p.namePools(ctx, r, inputs, &network, model); err != nil {
 		return nil, err
 	}
 	choices, err := inputs.ExplainPoolChoices(model)
@@ -117,7 +117,7 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 
 // namePools annotates the pods with the pools of the flag. If there are none, and the network names none, it takes those
 // of a pod in the network. A default pool is rarely meant, because it usually serves another network.
-func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, network *why.NetworkIPAMSettings) error {
+func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, network *why.NetworkIPAMSettings, model *corev1.Pod) error {
 	namesPools := len(network.IPv4)+len(network.IPv6) > 0
 	hasOtherIPAM := network.IPAM != "" && network.IPAM != "spiderpool"
 	if len(p.Pools) == 0 && !namesPools && !hasOtherIPAM && len(p.pools.Default()) < len(p.pools) {
@@ -125,22 +125,38 @@ func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.Pool
 			return fmt.Errorf("network %s names no pool: choose one with --pool (%s)", p.Network, holder.JoinFirstNames(slices.Sorted(maps.Keys(p.pools)), shownNames))
 		}
 	}
-	entry := map[string][]string{}
+	if len(p.Pools) == 0 {
+		return nil
+	}
 	for _, name := range p.Pools {
-		pool, ok := p.pools[name]
-		if !ok {
+		if _, ok := p.pools[name]; !ok {
 			return fmt.Errorf("there is no pool %s: kubectl get spiderippools lists all", name)
 		}
-		key := fmt.Sprint("ipv", pool.Spec.Family())
-		entry[key] = append(entry[key], name)
 	}
-	if len(entry) > 0 {
-		named := map[string]any{"interface": p.Interface}
-		for key, names := range entry {
-			named[key] = names
+	choices, err := inputs.ExplainPoolChoices(model)
+	if err != nil {
+		return err
+	}
+	// The annotation has to cover each interface that Holdfast serves, so eth0 names the pools that it would have anyway.
+	names := map[string][]string{p.Interface: p.Pools}
+	for _, choice := range choices {
+		for _, pool := range choice.Pools {
+			if choice.Name != p.Interface && pool.Refused == "" && !slices.Contains(names[choice.Name], pool.Name) {
+				names[choice.Name] = append(names[choice.Name], pool.Name)
+			}
 		}
-		p.annotations[selection.PoolListAnnotation] = encode([]any{named})
 	}
+	var list []map[string]any
+	for _, ifname := range slices.Sorted(maps.Keys(names)) {
+		element := map[string]any{"interface": ifname}
+		for _, name := range names[ifname] {
+			key := fmt.Sprint("ipv", p.pools[name].Spec.Family())
+			earlier, _ := element[key].([]string)
+			element[key] = append(earlier, name)
+		}
+		list = append(list, element)
+	}
+	p.annotations[selection.PoolListAnnotation] = encode(list)
 	return nil
 }
 
