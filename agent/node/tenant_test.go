@@ -138,4 +138,8 @@ func TestTenantUsesNoNetworkOfAnotherNamespace(t *testing.T) {
 		_, err := x.addBriefly(t, pod, "of-all")
 		return err != nil && strings.Contains(err.Error(), "network default/lan")
 	}, "the next sandbox of the pod is refused")
+	x.a.config.SharedNamespaces = "kube-system,default"
+	if _, err := x.add(t.Context(), pod, "of-all"); err != nil {
+		t.Errorf("the namespace is shared, as the error advises: %v", err)
+	}
 }

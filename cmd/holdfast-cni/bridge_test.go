@@ -90,6 +90,7 @@ const (
 	emptyBridge     = "link add br0 up type bridge"
 	connectedBridge = emptyBridge + "; link set up0 master br0"
 	pullCable       = "link set sw0 down"
+	plugCable       = "link set sw0 up"
 	// anotherPod gives the bridge a port that has a carrier.
 	anotherPod = "link add veth0a1b2c3d up master br0 type veth peer inpod; link set inpod up"
 )
@@ -246,17 +247,21 @@ func eachNetwork(t *testing.T, networks map[string]string, test func(t *testing.
 
 func TestPodDoesNotStartOnABridgeThatLeadsNowhere(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ commands, problem, remedy string }{
-		"missing":             {"", "br0", "bridge.local: true"},
-		"only pods":           {emptyBridge + ";" + anotherPod, "bridge br0 of this node has no uplink", `"localBridge": true`},
-		"only a libvirt's VM": {emptyBridge + "; tuntap add vnet0 mode tap; link set vnet0 up master br0", "has no uplink", "add an uplink"},
-		"no carrier":          {connectedBridge + ";" + anotherPod + ";" + pullCable, "no working uplink (up0 has no carrier", "cable"},
-		"uplink down":         {connectedBridge + "; link set up0 down", "no working uplink (up0 is down)", "enableLinkDetection"},
+	const addUplink = "link set up0 master br0"
+	for name, test := range map[string]struct{ commands, problem, remedy, follow string }{
+		"missing":             {"", "br0", "bridge.local: true", connectedBridge},
+		"only pods":           {emptyBridge + ";" + anotherPod, "bridge br0 of this node has no uplink", `"localBridge": true`, addUplink},
+		"only a libvirt's VM": {emptyBridge + "; tuntap add vnet0 mode tap; link set vnet0 up master br0", "has no uplink", "add an uplink", addUplink},
+		"no carrier":          {connectedBridge + ";" + anotherPod + ";" + pullCable, "no working uplink (up0 has no carrier", "cable", plugCable},
+		"uplink down":         {connectedBridge + "; link set up0 down", "no working uplink (up0 is down)", "enableLinkDetection", "link set up0 up"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			eachNetwork(t, allBridges(t), func(t *testing.T, conf string) {
-				newLinkNode(t, true, test.commands).mustRefusePod(t, conf, test.problem, test.remedy)
+				n := newLinkNode(t, true, test.commands)
+				n.mustRefusePod(t, conf, test.problem, test.remedy)
+				n.ip(t, test.follow)
+				n.mustStartPod(t, conf)
 			})
 		})
 	}
@@ -426,6 +431,8 @@ func TestMacvlanIsCheckedHoweverItsMasterIsGiven(t *testing.T) {
 			n.mustStartPod(t, test.conf)
 			n.ip(t, pullCable)
 			n.mustRefusePod(t, test.conf, test.problem)
+			n.ip(t, plugCable)
+			n.mustStartPod(t, test.conf)
 		})
 	}
 }

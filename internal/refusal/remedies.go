@@ -20,7 +20,7 @@ func remedies() []remedy {
 		cause: "the node has no interface with the name of the network's master",
 		cure:  "Make an interface that `ip link` shows there the master, or keep the pod off this node",
 	}, {
-		says:  says(`^failed to find plugin "([^"]*)" in path \[(.*?)\].*`),
+		says:  says(`^failed to find plugin "([^"]*)" in path \[([^] ]*).*`),
 		cause: "the node has no CNI plugin ${1} in ${2}",
 		cure:  "Install it there, or correct the type in the network",
 	}, {

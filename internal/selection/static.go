@@ -278,7 +278,11 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 	if refused := slices.Concat(with, without); len(refused) > 0 {
 		reason += ": " + FormatRefusals(refused)
 	}
-	return nil, &InputError{Where: c.From, Reason: reason}
+	cure := "add it to spec.ips of a pool"
+	if len(with) > 0 {
+		cure = "correct that"
+	}
+	return nil, &InputError{Where: c.From, Reason: reason + ": " + cure + ", or choose another address"}
 }
 
 // staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
