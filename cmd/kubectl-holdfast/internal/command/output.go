@@ -57,7 +57,7 @@ func (s *cliSession) objectPrinter() (printers.ResourcePrinter, error) {
 		p, err = genericclioptions.NewKubeTemplatePrintFlags().ToPrinter(s.output)
 	}
 	if genericclioptions.IsNoCompatiblePrinterError(err) {
-		return nil, fmt.Errorf("there is no output format %q: type -o json, yaml, name, wide, custom-columns=... or jsonpath=...", s.output)
+		return nil, fmt.Errorf("there is no output format %q: type -o json, yaml, name, wide, custom-columns=COLUMNS or jsonpath=TEMPLATE", s.output)
 	}
 	return p, err
 }
