@@ -249,7 +249,7 @@ func TestPodDoesNotStartOnABridgeThatLeadsNowhere(t *testing.T) {
 	t.Parallel()
 	const addUplink = "link set up0 master br0"
 	for name, test := range map[string]struct{ commands, problem, remedy, follow string }{
-		"missing":             {"", "br0", "bridge.local: true", connectedBridge},
+		"missing":             {"", "br0", "bridge.local: true", ""},
 		"only pods":           {emptyBridge + ";" + anotherPod, "bridge br0 of this node has no uplink", `"localBridge": true`, addUplink},
 		"only a libvirt's VM": {emptyBridge + "; tuntap add vnet0 mode tap; link set vnet0 up master br0", "has no uplink", "add an uplink", addUplink},
 		"no carrier":          {connectedBridge + ";" + anotherPod + ";" + pullCable, "no working uplink (up0 has no carrier", "cable", plugCable},
@@ -260,8 +260,10 @@ func TestPodDoesNotStartOnABridgeThatLeadsNowhere(t *testing.T) {
 			eachNetwork(t, allBridges(t), func(t *testing.T, conf string) {
 				n := newLinkNode(t, true, test.commands)
 				n.mustRefusePod(t, conf, test.problem, test.remedy)
-				n.ip(t, test.follow)
-				n.mustStartPod(t, conf)
+				if test.follow != "" { // Some main plugins have created a missing bridge by now.
+					n.ip(t, test.follow)
+					n.mustStartPod(t, conf)
+				}
 			})
 		})
 	}

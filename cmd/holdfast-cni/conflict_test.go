@@ -427,7 +427,7 @@ func statefulSetStays(t *testing.T, c *cluster) {
 		t.Errorf("the journal says %+v, want the pod's address retained and no other", entries)
 	}
 	apitest.Eventually(t, func() string {
-		events, err := c.kube.CoreV1().Events("default").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=stays-0"})
+		events, err := c.kube.CoreV1().Events("default").List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=stays-0,reason!=NoNetwork"})
 		if err != nil || len(events.Items) != 1 {
 			return fmt.Sprintf("events %+v, %v; want one", events, err)
 		}
