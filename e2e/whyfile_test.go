@@ -50,7 +50,7 @@ func TestWhyJudgesAFileBeforeAndAfterItIsApplied(t *testing.T) {
 		command.Stdin = strings.NewReader(text)
 		printed, err := command.CombinedOutput()
 		t.Logf("$ kubectl holdfast why -f - # %s\n%s", what, printed)
-		if (err == nil) != passes || !strings.Contains(string(printed), says) {
+		if (err == nil) != passes || !strings.Contains(strings.Join(strings.Fields(string(printed)), " "), says) {
 			t.Errorf("%s: %v, want %q", what, err, says)
 		}
 	}
