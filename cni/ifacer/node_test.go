@@ -282,6 +282,7 @@ func TestWhatStandsInTheWayIsNamedAndLeftAloneUntilTheAdviceIsFollowed(t *testin
 		"no member":    {`{"interfaces":["e1","e8","e9"],"bond":{}}`, nil, "no interface e8 and no interface e9", "its NICs are"},
 		"the VLAN under another name": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "blue", "e1", 100)
+			must(t, n.netlink.LinkSetUp(n.link(t, "e1")))
 		}, "VLAN 100 of e1 exists on this node under the name blue", "make blue the network's master"},
 		"the VLAN of another interface": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "e2.100", "e2", 100)
