@@ -33,9 +33,13 @@ helm() { if [[ $* == *oci://* ]]; then command helm "$@" --plain-http; else comm
 make() { command make "$@" && kind load image-archive --name holdfast build/release/holdfast-images-*.tar; }
 `
 
-// presentNetwork is the network that the cluster has before Holdfast.
+// presentNetwork is the network that the cluster has before Holdfast. A node's subnet follows from its address.
 const presentNetwork = `
-subnet=10.250.$(ip -json -4 address show eth0 | jq -r '.[0].addr_info[0].local | split(".")[3]').0/24
+own=$(ip -json -4 address show eth0 | jq -r '.[0].addr_info[0].local')
+subnet=10.250.${own##*.}.0/24
+for other in $(seq 2 15); do
+  [ "$other" = "${own##*.}" ] || ip route replace "10.250.$other.0/24" via "${own%.*}.$other"
+done
 mkdir -p /etc/cni/net.d
 jq -n --arg subnet "$subnet" '{cniVersion: "1.0.0", name: "present", plugins: [{type: "ptp", ipMasq: true,
   ipam: {type: "host-local", subnet: $subnet, routes: [{dst: "0.0.0.0/0"}]}}]}' >/etc/cni/net.d/50-present.conflist`
