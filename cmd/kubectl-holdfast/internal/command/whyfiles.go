@@ -84,11 +84,8 @@ func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
 
 // printLines prints the first messages to the standard error, each after the label, and counts the others.
 func (s *cliSession) printLines(label string, messages []string) {
-	for _, text := range messages[:min(len(messages), maxMessagesShown)] {
+	for _, text := range firstMessages(messages) {
 		fmt.Fprintf(s.ErrOut, "%s: %s\n", label, replaceControlChars(text))
-	}
-	if more := len(messages) - maxMessagesShown; more > 0 {
-		fmt.Fprintf(s.ErrOut, "%s: and %d more\n", label, more)
 	}
 }
 
@@ -98,10 +95,15 @@ func (s *cliSession) printWrappedLines(label string, messages []string) {
 		s.printLines(label, messages)
 		return
 	}
-	for _, text := range messages[:min(len(messages), maxMessagesShown)] {
+	for _, text := range firstMessages(messages) {
 		printWrapped(s.ErrOut, label+": ", 2, text)
 	}
+}
+
+// firstMessages returns the messages that are shown, and one that counts the others.
+func firstMessages(messages []string) []string {
 	if more := len(messages) - maxMessagesShown; more > 0 {
-		fmt.Fprintf(s.ErrOut, "%s: and %d more\n", label, more)
+		return append(messages[:maxMessagesShown:maxMessagesShown], fmt.Sprintf("and %d more", more))
 	}
+	return messages
 }
