@@ -60,7 +60,8 @@ func (s *cliSession) addConnectionFlags(root *cobra.Command) {
 	}
 }
 
-// serialWriter lets concurrent requests write their log lines one after the other.
+// serialWriter lets a command and its concurrent requests write one after the other. It drops what comes after close,
+// because some goroutines of client-go still log when their request has returned.
 type serialWriter struct {
 	mu  sync.Mutex
 	out io.Writer
@@ -70,4 +71,10 @@ func (w *serialWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.out.Write(line)
+}
+
+func (w *serialWriter) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.out = io.Discard
 }

@@ -48,6 +48,9 @@ func (e *exitError) Error() string {
 
 // Run runs a command line, without the program's name, and returns the exit code.
 func Run(ctx context.Context, version string, args []string, streams genericiooptions.IOStreams) int {
+	errOut := &serialWriter{out: streams.ErrOut}
+	defer errOut.close()
+	streams.ErrOut = errOut
 	root := newRootCommand(version, streams)
 	if slices.Equal(args, []string{"-v"}) { // Without a level, it is short for --version.
 		args = []string{"--version"}
@@ -120,7 +123,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 func (s *cliSession) prepare(cmd *cobra.Command, _ []string) error {
 	log := klog.Logger{}
 	if s.verbosity > 0 {
-		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(&serialWriter{out: s.ErrOut})))
+		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(s.ErrOut)))
 	}
 	cmd.SetContext(klog.NewContext(cmd.Context(), log))
 	_, err := s.objectPrinter()
