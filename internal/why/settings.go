@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"sigs.k8s.io/yaml"
-
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -32,14 +30,6 @@ type AgentSettings struct {
 // DefaultAgentSettings returns the settings that an agent has without a configuration.
 func DefaultAgentSettings() AgentSettings {
 	return AgentSettings{EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, PoolChange: "keep", InstallNamespace: "kube-system"}
-}
-
-// MergeYAML parses a YAML file of the agents' ConfigMap, and overwrites the settings that the file contains.
-func (s *AgentSettings) MergeYAML(text string) error {
-	if err := yaml.Unmarshal([]byte(text), s); err != nil {
-		return fmt.Errorf("read the agents' settings: %w", err)
-	}
-	return nil
 }
 
 // NetworkIPAMSettings is the part of a network's configuration that is about addresses.
