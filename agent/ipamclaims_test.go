@@ -102,7 +102,11 @@ func (c claimCase) refused() {
 	c.fails(c.one, pod, "lan", "status.ips of IPAMClaim case4.lan")
 	c.says("lan", "192.0.2.7/24", "", "InternalError")
 	c.name = "other"
-	c.fails(c.one, pod, "lan", `is for network "case4"`)
+	c.fails(c.one, pod, "lan", `is for network "case4" (spec.network), and interface `+selection.KubeVirtInterfaceName("lan")+` is in "other": remove the claim's finalizers and delete it`)
+	c.name = "case4"
+	c.must(c.store.Kube().IPAMClaims("default").Delete(c.Context(), "case4.lan", metav1.DeleteOptions{}))
+	c.claim("lan", "10.44.0.2/24")
+	c.gets(c.one, pod, "lan", "10.44.0.2/24")
 }
 
 func (c claimCase) must(err error) {

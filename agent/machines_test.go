@@ -449,7 +449,8 @@ func TestIPAMClaimIsSafeAsSoonAsItsCRDAppears(t *testing.T) {
 	t.Parallel()
 	r := newSceneWithoutOtherKinds(t)
 	pool, on := r.pool("p", r.addr(1, 1), 9), r.node("one")
-	_, err := on.Add(r.Context(), inLAN(r.pod(on, r.victim, "early", withClaim("missing")), "net1", pool))
+	early := inLAN(r.pod(on, r.victim, "early", withClaim("import")), "net1", pool)
+	_, err := on.Add(r.Context(), early)
 	if err == nil || !strings.Contains(err.Error(), "install the CustomResourceDefinition "+ipamclaim.CRDName) {
 		t.Errorf("without the CRD, the error is %v", err)
 	}
@@ -466,4 +467,10 @@ func TestIPAMClaimIsSafeAsSoonAsItsCRDAppears(t *testing.T) {
 		r.awaitPin(addr, "")
 		r.await("the CRD is gone", func() bool { return r.store.Defined(r.Context(), ipamclaim.CRDName) != nil })
 	}
+	apitest.InstallKind(t, r.config, []byte(apitest.IPAMClaims))
+	r.claim(r.victim, "import", "lan", r.addr(1, 5))
+	r.await("the refused pod gets its claim's address", func() bool {
+		got, err := on.Add(r.Context(), early)
+		return err == nil && got.Addresses[0].Prefix.Addr() == r.addr(1, 5)
+	})
 }

@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers internal/refusal/ internal/controller/refusals/ internal/selection/ cni/
-//scenario:takes 4m
+//scenario:takes 6m
 
 package e2e
 
@@ -27,6 +27,9 @@ type mistake struct {
 	annotations []string
 	follow      func(groups []string)
 }
+
+// boundTo keeps a pod from the scheduler, so that it reaches a node which its pools exclude.
+func boundTo(node string) option { return func(t *corev1.PodTemplateSpec) { t.Spec.NodeName = node } }
 
 // mistakes prepares the mistakes. Each has its own objects, whose names are those of the pods.
 func (s *scenario) mistakes(node string) []mistake {
@@ -55,6 +58,7 @@ func (s *scenario) mistakes(node string) []mistake {
 	s.Cleanup(func() {
 		s.removeWorkloads() // Their interfaces would vanish with the links.
 		onNode(removeLinks)
+		s.must(s.kubectl("", "label", "node", node, v2beta1.LabelNodeNumber+"-"))
 		s.counts(patience, good, 0) // The pin of the pod that has waited for an address lasts two of the controller's checks.
 	})
 	onNode(`for link in idle0 port0 spare0 spare1; do ip link add $link type veth peer peer-$link; ip link set peer-$link up; done
@@ -63,7 +67,14 @@ func (s *scenario) mistakes(node string) []mistake {
 	full := s.pool("full", "10.6.181.70")
 	s.bare("filler", template("holder", full))
 	s.bare("holder", template("holder", good, annotated(addresses, static("10.6.181.60")[1])))
-	s.ready("holder", 2)
+	elsewhere := s.poolWith("elsewhere", v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: []string{"10.6.181.76"}, NodeName: s.workers()[1:2]})
+	s.must(s.kubectl("", "label", "node", node, "--overwrite", v2beta1.LabelNodeNumber+"=7"))
+	split := func(name, subnet string) string {
+		return s.poolWith(name, v2beta1.IPPoolSpec{Subnet: subnet, NodeName: []string{node}, PerNode: &v2beta1.PerNode{PrefixLength: 31, GatewayIndex: new(int32(0))}})
+	}
+	fewParts, fullPart := split("few-parts", "10.79.1.0/30"), split("full-part", "10.79.2.0/24")
+	s.bare("part-filler", template("holder", fullPart, boundTo(node)))
+	s.ready("holder", 3)
 	s.reserve("10.6.181.59")
 	disabled := s.poolWith("disabled", v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: []string{"10.6.181.71"}, Disable: true})
 	closed := s.poolWith("closed", v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: []string{"10.6.181.72"}, NamespaceName: []string{"other"}})
@@ -78,6 +89,15 @@ func (s *scenario) mistakes(node string) []mistake {
 		{"no-json", `ipam.spidernet.io/ippool of the pod: .*JSON`, []string{poolAnnotation, good}, func([]string) { annotate("no-json", pool(good)) }},
 		{"disabled", `is disabled \(spec.disable\): correct that`, pool(disabled), func([]string) { patch("spiderippool", disabled, `{"disable": false}`) }},
 		{"closed", `spec.namespaceName.*: correct that, or name another pool`, pool(closed), func([]string) { annotate("closed", pool(good)) }},
+		{"wrong-node", "the pod is on a wrong node: delete the pod", pool(elsewhere), func([]string) {
+			s.must(s.kubectl("", "delete", "pod", "wrong-node", "--ignore-not-found"))
+			s.bare("next", template("mistaken", elsewhere))
+		}},
+		{"no-part", "has no part for node " + node, pool(fewParts), func([]string) {
+			s.awaitWarning(metav1.NamespaceDefault, "widen the pool's subnet")
+			patch("spiderippool", fewParts, `{"subnet": "10.79.1.0/24"}`)
+		}},
+		{"full-part", "this node has only the part 10.79.2.14/31.*name another pool", pool(fullPart), func([]string) { annotate("full-part", pool(good)) }},
 		{"too-long", "which is Holdfast's limit: shorten it", []string{poolAnnotation, `{"ipv4": [` + strings.Repeat(`"a", `, 1024) + `"b"]}`}, func([]string) { annotate("too-long", pool(good)) }},
 		{"taken", "is taken.*holder.*choose another one", static("10.6.181.60"), func([]string) { annotate("taken", static("10.6.181.58")) }},
 		{"outside", `10.6.181.80, which is in no pool.*spec.ips`, static("10.6.181.80"), func([]string) {
@@ -137,7 +157,7 @@ func TestEachRefusedPodHasAShortEventWhoseAdviceMakesItStart(t *testing.T) {
 	namespace, err := s.cluster.Kube.CoreV1().Namespaces().Get(s.ctx, s.namespace, metav1.GetOptions{})
 	s.must(err)
 	for _, m := range all {
-		pod := template("mistaken", s.pools[0], onNode(node))
+		pod := template("mistaken", s.pools[0], boundTo(node))
 		for i := 0; i < len(m.annotations); i += 2 {
 			if pod.Annotations[m.annotations[i]] = m.annotations[i+1]; m.annotations[i+1] == "" {
 				delete(pod.Annotations, m.annotations[i])
@@ -171,4 +191,31 @@ func TestEventIsShortBehindTheThickMultusToo(t *testing.T) {
 	s.pool("later", "10.6.181.102")
 	s.network("later", "macvlan: {master: [ens192]}")
 	s.ready("mistaken", 2)
+
+	node := s.workers()[0]
+	move := func(from, to string) {
+		_, err := s.cluster.OnNode(context.WithoutCancel(s.ctx), node, fmt.Sprintf("mkdir -p %[2]s; cd %[1]s; cp -P iptables ip6tables nft %[2]s; rm iptables ip6tables nft", from, to))
+		s.must(err)
+	}
+	move("/usr/sbin", "/opt/programs")
+	defer move("/opt/programs", "/usr/sbin")
+	mapped := s.bare("mapped", template("mistaken", "", noAnnotations, onNode(node), func(t *corev1.PodTemplateSpec) {
+		t.Spec.Containers[0].Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18181}}
+	}))
+	value := s.shortEvent(mapped, `executable file not found.* add its directory to the chart's value ([\w.]+\w)`)[1]
+	upgrade(t, "--set", thick+","+value+"={/opt/programs}")
+	s.ready("mistaken", 3)
+}
+
+func TestPodStartsOnceTheClustersCIDRsAreKnownAsAdvised(t *testing.T) {
+	s := begin(t, "advice-cidrs")
+	setType := func(podCIDRType string) {
+		s.must(s.kubectl("", "patch", "spidercoordinator", "default", "--type", "merge", "--patch", `{"spec": {"podCIDRType": "`+podCIDRType+`"}}`))
+	}
+	defer setType("auto")
+	setType("calico")
+	s.must(s.kubectl("", "wait", "spidercoordinator/default", "--for=jsonpath={.status.phase}=NotReady"))
+	pod := s.bare("lost", template("mistaken", s.pool("p", "10.6.181.111")))
+	setType(s.shortEvent(pod, `Calico has no IPPool for pods: create one, or set spec.podCIDRType to (\w+)`)[1])
+	s.ready("mistaken", 1)
 }

@@ -6,10 +6,8 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -52,18 +50,6 @@ func (s *scenario) nodesWithNewPods(component string, old []corev1.Pod) (nodes [
 	return nodes
 }
 
-// awaitSystemWarning waits for a warning in the namespace of the release that has this text.
-func (s *scenario) awaitSystemWarning(text string) {
-	s.Helper()
-	s.await(patience, "an event says "+text, func(ctx context.Context) error {
-		events, err := s.cluster.Kubectl(ctx, "", "--namespace", cluster.Namespace, "get", "events", "--field-selector=type=Warning", "--output=jsonpath={..message}")
-		if err == nil && !strings.Contains(events, text) {
-			err = fmt.Errorf("the warnings are %s", events)
-		}
-		return err
-	})
-}
-
 func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
 	const programs = "/usr/src/multus-cni/bin/"
 	for i, bad := range []struct {
@@ -89,7 +75,7 @@ func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
 			if err == nil {
 				t.Error("the upgrade succeeds")
 			}
-			s.awaitSystemWarning(bad.warning)
+			s.awaitWarning(cluster.Namespace, bad.warning)
 			affected := s.nodesWithNewPods(bad.component, old)
 			if len(affected) != 1 {
 				t.Fatalf("the release has reached %q, want one node", affected)

@@ -101,10 +101,10 @@ func (s *scenario) inOwnPools(pods []corev1.Pod, pools ...v2beta1.SpiderIPPool) 
 }
 
 // awaitWarning waits for a warning in the scenario's namespace, and logs it.
-func (s *scenario) awaitWarning(says string) {
+func (s *scenario) awaitWarning(namespace, says string) {
 	s.Helper()
 	s.await(patience, "an event says "+says, func(ctx context.Context) error {
-		events, err := s.cluster.Kube.CoreV1().Events(s.namespace).List(ctx, metav1.ListOptions{FieldSelector: "type=Warning"})
+		events, err := s.cluster.Kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: "type=Warning"})
 		if err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 	s.inOwnPools(s.ready("web", 4), s.awaitSubnet(subnet, 2, 6)...)
 
 	s.scale("statefulset/db", 3)
-	s.awaitWarning("net1 gets 2 of 3 addresses from SpiderSubnet " + storage)
+	s.awaitWarning(s.namespace, "net1 gets 2 of 3 addresses from SpiderSubnet "+storage)
 	s.scale("statefulset/db", 1)
 	s.keeps(db[:1], s.ready("db", 1))
 	s.awaitSubnet(storage, 1, 2)
@@ -210,8 +210,8 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 	}
 	s.deployment("thief", 1, template("thief", web.Name))
 	s.bare("bare", template("bare", "", from(subnet, "")))
-	s.awaitWarning("is the automatic pool of Deployment " + s.namespace + "/web")
-	s.awaitWarning("a bare pod gets no pool")
+	s.awaitWarning(s.namespace, "is the automatic pool of Deployment "+s.namespace+"/web")
+	s.awaitWarning(s.namespace, "a bare pod gets no pool")
 	s.must(s.kubectl("", "delete", "deployment/thief", "pod/bare"))
 	_, err = s.plugin("show", "subnet/"+subnet)
 	s.must(err)
@@ -246,8 +246,8 @@ func TestOnlyNewAndGrownApplicationsWaitForTheController(t *testing.T) {
 	s.cordon(db[0].Spec.NodeName)
 	s.deletePods(db...)
 	s.keeps(db, s.ready("db", 1, db...))
-	s.awaitWarning("waits for Holdfast's controller to give Deployment " + s.namespace + "/new an IPv4 pool")
-	s.awaitWarning("until Holdfast's controller enlarges the pool")
+	s.awaitWarning(s.namespace, "waits for Holdfast's controller to give Deployment "+s.namespace+"/new an IPv4 pool")
+	s.awaitWarning(s.namespace, "until Holdfast's controller enlarges the pool")
 
 	selectNodes("null")
 	s.inOwnPools(slices.Concat(s.ready("new", 1), s.ready("web", 4)), s.awaitSubnet(subnet, 3, 9)...)

@@ -24,6 +24,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apitypes "k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
@@ -468,6 +469,18 @@ func allUsed(t *testing.T, c *cluster) {
 	if entries := c.journal(t, "10.22.0.0/16"); len(entries) != 4 {
 		t.Errorf("the journal has %+v, want the four that were set aside", entries)
 	}
+	const advised = `{"spec": {"ips": ["10.22.0.1-10.22.0.10"], "excludeIPs": ["10.22.0.1-10.22.0.9"]}}`
+	if _, err := c.kinds.IPPools().Patch(t.Context(), "used", apitypes.MergePatchType, []byte(advised), metav1.PatchOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	apitest.Eventually(t, func() string {
+		p.tries++
+		if got := p.call(t, "ADD"); !strings.Contains(got.Stdout, `"10.22.0.10/16"`) {
+			mustSucceed(t, p.call(t, "DEL"))
+			return fmt.Sprintf("the pod got %+v, want the address that is not excluded", got)
+		}
+		return ""
+	})
 }
 
 func scarceUsed(t *testing.T, c *cluster) {

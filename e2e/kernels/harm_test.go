@@ -71,6 +71,7 @@ func TestVLANInterfaceTakesNoVLANFromThePodsOfABridge(t *testing.T) {
 		a.refuses(newWorkload(l.render(spec(cniType, "master: [e1], vlanID: 120")), pools), "e1 carries VLAN 120 for veth", "use cniType bridge")
 	}
 	l.reaches("the peer reaches the bridge's pod", l.peer, p.addrs)
+	l.reaches("a pod of the advised type reaches it too", a.start(newWorkload(l.render(spec("bridge", "name: br0, vlanID: 120")), pools)).Namespace, p.addrs)
 }
 
 // Each ADD fails: in ifacer, in the main plugin, or at the latest because the pod's pools do not exist.

@@ -186,9 +186,24 @@ func TestPodThatLinuxHasNoRoomForIsToldTheCause(t *testing.T) {
 			config := l.render(spec(c[0], tagged))
 			p := a.start(newWorkload(config, pools))
 			a.refuses(newWorkload(l.render(spec(c[1], tagged)), pools), strings.Replace(c[2], "POD", p.addrs[0].String(), 1), "Linux allows")
-			if c[0] != "vlan" {
-				l.reaches("the pod reaches a second one of its network", p.Namespace, a.start(newWorkload(config, pools)).addrs)
+			if c[0] == "vlan" { // The advice is macvlan for all networks. Otherwise it is one type for all.
+				p.stop()
+				config = l.render(spec("macvlan", tagged))
+				p = a.start(newWorkload(config, pools))
 			}
+			l.reaches("the pod reaches a second one of its network", p.Namespace, a.start(newWorkload(config, pools)).addrs)
 		})
 	}
+}
+
+func TestPodIsInItsVLANOnceTheBridgeFiltersAsAdvised(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	a := l.node(nodeA, 11, "")
+	a.ip(a.Namespace, "link add br0 up type bridge; link set e1 master br0")
+	w := newWorkload(l.render(spec("bridge", "name: br0, vlanID: 120")), l.pools(101, 109))
+	a.refuses(w, "`ip link set br0 type bridge vlan_filtering 1` and `bridge vlan add dev UPLINK vid 120`")
+	a.ip(a.Namespace, "link set br0 type bridge vlan_filtering 1")
+	a.change(a.Namespace, "e1", addVLAN)
+	l.reaches("the peer reaches the pod", l.peer, a.start(w).addrs)
 }
