@@ -88,7 +88,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		// The plugin runs once for each pod, and all other callers have decoded the text within the limits.
 		"internal/ipamkeys/keys.go",
 		// Only administrators write these.
-		"internal/daemon/config.go", "internal/why/settings.go", "internal/renumber/request.go", "internal/kube/cluster/ipamclaim.go",
+		"internal/daemon/config.go", "internal/renumber/request.go", "internal/kube/cluster/ipamclaim.go",
 		"internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go",
 		"internal/controller/poolstatus/deletion.go", "internal/controller/subnets/membership.go",
 		"internal/kube/ownership/crd.go", "internal/kube/ownership/ownership.go", "internal/kube/ownership/ownership.go",
