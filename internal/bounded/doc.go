@@ -5,6 +5,7 @@
 //	decode.go   decodes JSON and YAML after it has measured the text
 //	fields.go   reads single fields of a large object
 //	list.go     lists objects in pages of a limited size in bytes
+//	stall.go    ends work that gets no further page
 //	slim.go     reduces an object to what a cache may keep
 //	message.go  shortens the messages that quote a tenant's text
 //

@@ -14,6 +14,7 @@ package survey
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"go4.org/netipx"
@@ -30,6 +31,8 @@ type AddressUsageSnapshot struct {
 	// startTime is when the first list request started. The survey covers every address in use at that time.
 	startTime time.Time
 	evidence  *holder.EvidenceByAddress
+	// used has the addresses of evidence, in ascending order.
+	used      []netip.Addr
 	podsByUID map[string]holder.Pod
 	// awaited holds the addresses of the endpoints that await their first pod.
 	awaited []Request
@@ -48,6 +51,9 @@ func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lea
 		s.awaited = append(s.awaited, RequestsOfEndpoint(&e)...)
 	}
 	s.evidence = holder.Find(records, holder.PolicyForFirstPoolUse(rules))
+	for addr := range s.evidence.Holders() {
+		s.used = append(s.used, addr)
+	}
 	return s
 }
 
@@ -65,10 +71,7 @@ func (s *AddressUsageSnapshot) holdersInPool(ctx context.Context, pool *netipx.I
 			found[addr] = p.WeakestEvidenceFor(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 		}
 	}
-	for addr := range s.evidence.Holders() {
-		if !pool.Contains(addr) {
-			continue
-		}
+	for _, addr := range s.usedAddressesIn(pool) {
 		evidence, ok, err := s.findHolder(ctx, addr, isOpen)
 		if err != nil {
 			return nil, err
@@ -80,6 +83,17 @@ func (s *AddressUsageSnapshot) holdersInPool(ctx context.Context, pool *netipx.I
 		}
 	}
 	return found, nil
+}
+
+// usedAddressesIn returns the addresses of a set that have evidence, in ascending order. It looks at no other address.
+func (s *AddressUsageSnapshot) usedAddressesIn(set *netipx.IPSet) (addrs []netip.Addr) {
+	for _, r := range set.Ranges() {
+		i, _ := slices.BinarySearchFunc(s.used, r.From(), netip.Addr.Compare)
+		for ; i < len(s.used) && r.Contains(s.used[i]); i++ {
+			addrs = append(addrs, s.used[i])
+		}
+	}
+	return addrs
 }
 
 // findHolder returns the most credible user of an address; ok is false if there is none. A pod's annotation,

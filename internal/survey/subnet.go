@@ -24,10 +24,8 @@ func (s *Surveyor) FindHoldersInSubnet(ctx context.Context, subnet *v2beta1.Spid
 	if err != nil {
 		return nil, fmt.Errorf("survey the addresses in use: %w", err)
 	}
-	for addr := range survey.evidence.Holders() {
-		if addrs.Contains(addr) {
-			holders = append(holders, survey.evidence.RankedHolders(addr)...)
-		}
+	for _, addr := range survey.usedAddressesIn(addrs) {
+		holders = append(holders, survey.evidence.RankedHolders(addr)...)
 	}
 	return slices.DeleteFunc(holders, func(e holder.Evidence) bool { return e.Unverified && survey.podsByUID[e.PodUID].AwaitsSubnet }), nil
 }

@@ -1,7 +1,9 @@
 package survey
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -30,6 +32,12 @@ const (
 	maxPauseBetweenSurveys = time.Minute
 )
 
+// controllerPatience is how long the controller's workers wait for a listing of pods that is not their own.
+const controllerPatience = 5 * time.Second
+
+// ErrBusy means that the listing of pods which a survey needs will take a while. The caller does other work, and asks again.
+var ErrBusy = errors.New("the survey waits for a listing of the cluster's pods")
+
 // Surveyor finds and pins the addresses that pods already use, before a pool's first use. One survey of the
 // cluster's pods serves all pools that exist when the survey begins.
 type Surveyor struct {
@@ -40,11 +48,16 @@ type Surveyor struct {
 
 	// semaphore lets only one call run a survey at a time.
 	semaphore chan struct{}
+	// patience is how long after a call took the semaphore the others get [ErrBusy]. It also limits the pause
+	// that a call sleeps through.
+	patience time.Duration
 
 	mu         sync.Mutex
 	lastSurvey *AddressUsageSnapshot
 	// nextSurveyTime is the earliest time at which the next survey may start.
 	nextSurveyTime time.Time
+	// busySince is when the call that has the semaphore took it, or zero.
+	busySince time.Time
 	// results holds the result for each surveyed pool, by pool name.
 	results map[string]surveyedPoolSummary
 	// expected holds spec.ips of the automatic pools that need no survey of their own, by pool name.
@@ -62,7 +75,10 @@ type surveyedPoolSummary struct {
 // New returns a Surveyor for the controller. rules decides which pod names and virtual machines keep their
 // addresses when a pod ends.
 func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
-	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]surveyedPoolSummary{}, expected: map[string]v2beta1.Ranges{}}
+	return &Surveyor{
+		cluster: c, rules: rules, semaphore: make(chan struct{}, 1), patience: controllerPatience,
+		results: map[string]surveyedPoolSummary{}, expected: map[string]v2beta1.Ranges{},
+	}
 }
 
 // NewOnNode returns a Surveyor for a node's agent. An agent may not pin addresses that other nodes lease, so
@@ -70,7 +86,7 @@ func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 // first. If other pods have obtained any of them since, the controller's next survey pins them.
 func NewOnNode(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 	s := New(c, rules)
-	s.pinUnleasedOnly = true
+	s.pinUnleasedOnly, s.patience = true, time.Hour // An ADD has nothing else to do, and its own deadline.
 	return s
 }
 
@@ -171,17 +187,22 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 // surveyNewerThan returns a survey that began after seen, and runs a new survey if the last one is older.
 // Concurrent callers wait for a running survey, and start another if it began too early for them.
 func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*AddressUsageSnapshot, error) {
-	select {
-	case s.semaphore <- struct{}{}:
-		defer func() { <-s.semaphore }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	release, err := s.takeTurn(ctx)
+	if err != nil {
+		return nil, err
 	}
+	defer release()
 	s.mu.Lock()
+	if s.lastSurvey != nil && !s.lastSurvey.startTime.After(seen) {
+		s.lastSurvey = nil // Otherwise two surveys would be in memory.
+	}
 	last, next := s.lastSurvey, s.nextSurveyTime
 	s.mu.Unlock()
-	if last != nil && last.startTime.After(seen) {
+	if last != nil {
 		return last, nil
+	}
+	if time.Until(next) > s.patience {
+		return nil, ErrBusy
 	}
 	if !clock.Sleep(ctx, time.Until(next), nil) {
 		return nil, ctx.Err()
@@ -194,6 +215,28 @@ func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*Addres
 	defer s.mu.Unlock()
 	s.lastSurvey, s.nextSurveyTime = taken, time.Now().Add(min(pausePerSurveyDuration*time.Since(taken.startTime), maxPauseBetweenSurveys))
 	return taken, nil
+}
+
+// takeTurn waits for the semaphore, unless another call has had it for too long.
+func (s *Surveyor) takeTurn(ctx context.Context) (release func(), err error) {
+	setBusySince := func(t time.Time) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.busySince = t
+	}
+	s.mu.Lock()
+	tooLong := time.NewTimer(time.Until(cmp.Or(s.busySince, time.Now()).Add(s.patience)))
+	s.mu.Unlock()
+	defer tooLong.Stop()
+	select {
+	case s.semaphore <- struct{}{}:
+	case <-tooLong.C:
+		return nil, ErrBusy
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	setBusySince(time.Now())
+	return func() { setBusySince(time.Time{}); <-s.semaphore }, nil
 }
 
 // runSurvey lists all pods and endpoints, and builds a survey from them.

@@ -9,6 +9,7 @@ package autopools
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -56,6 +57,8 @@ type reconciler struct {
 	// workloads is nil while workloads are not watched. wake signals that this may have to change.
 	workloads atomic.Pointer[workloads]
 	wake      chan struct{}
+	// lastDemand holds the time.Time of each queued subnet's last change that pods may be waiting for.
+	lastDemand sync.Map
 
 	mu sync.Mutex
 	// networks holds the networks of each subnet that has automatic pools or applications.
@@ -125,12 +128,20 @@ func (r *reconciler) watchWorkloads(ctx context.Context) {
 
 // reconcile brings the automatic pools of one subnet up to date.
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
+	asked := time.Now()
+	if last, ok := r.lastDemand.LoadAndDelete(name); ok {
+		asked = last.(time.Time)
+	}
 	state, ok := r.cachedState(name)
 	if !ok {
 		r.report(&state, &Result{})
 		return false, nil
 	}
-	result, err := r.syncer.Sync(ctx, state)
+	result, err := r.syncer.Sync(ctx, state, asked)
+	if errors.Is(err, survey.ErrBusy) {
+		r.lastDemand.LoadOrStore(name, asked)
+		return true, nil
+	}
 	if err == nil || len(result.Changes) > 0 {
 		r.report(&state, &result)
 	}

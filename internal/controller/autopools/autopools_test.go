@@ -28,6 +28,8 @@ func TestAutomaticPools(t *testing.T) {
 	}{
 		{"WorkloadsAreWatchedOnlyWhileThereIsASubnet", watchedOnlyWithSubnet},
 		{"ThirtyApplicationsFillASubnetAfterOneSurvey", thirtyApplications},
+		{"SubnetsThatWaitTogetherShareAListingOfPods", manySubnets},
+		{"LongSurveyEndsAndHoldsUpNoOtherPool", longSurvey},
 		{"EveryKindOfWorkloadGetsAPoolThatFollowsIt", everyKind},
 		{"PoolKeepsAPinnedAddressAndOutlivesItsApplicationForIt", pinnedAddress},
 		{"KeptPoolServesTheNextWorkloadOfItsKindAndName", keptPool},
@@ -63,6 +65,61 @@ func watchedOnlyWithSubnet(s *site) {
 	apitest.Eventually(s, func() string {
 		return map[bool]string{true: "Deployments are still watched"}[sent.count(true, isForDeployments) > 0]
 	})
+}
+
+func manySubnets(s *site) {
+	s.listingTakes = 50 * time.Second
+	var all []site
+	for i := range 10 {
+		other := *s
+		other.name, other.network = fmt.Sprint("site-", i), fmt.Sprintf("10.7.%d.", i)
+		_, err := s.Kube().Namespaces().Create(s.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: other.name}}, metav1.CreateOptions{})
+		s.must(err)
+		other.createSubnet(9)
+		other.apply("Deployment", "web", "replicas: 1")
+		all = append(all, other)
+	}
+	sent, _ := s.startController()
+	time.Sleep(4 * time.Minute)
+	for _, other := range all {
+		other.awaitRanges("Deployment/web=1-2")
+	}
+	if n := sent.count(false, func(_, path string) bool { return path == "/api/v1/pods" }) - 1; n != 1 { // One request is a watch.
+		s.Errorf("the cluster's pods were listed %d times, want once", n)
+	}
+}
+
+// The survey takes longer than any other work on a pool may, and more pools wait for it than there are workers.
+func longSurvey(s *site) {
+	s.listingTakes = 50 * time.Second
+	create := func(i int) {
+		_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", i)}, Spec: v2beta1.IPPoolSpec{
+			Subnet: fmt.Sprintf("10.8.%d.0/24", i), IPs: v2beta1.Ranges{fmt.Sprintf("10.8.%d.1", i)},
+		}}, metav1.CreateOptions{})
+		s.must(err)
+	}
+	statusOf := func(name string) v2beta1.IPPoolStatus {
+		return apitest.Must[*v2beta1.SpiderIPPool](s)(s.Kinds().IPPools().Get(s.Context(), name, metav1.GetOptions{})).Status
+	}
+	create(0)
+	s.startController()
+	time.Sleep(5 * time.Minute)
+	for i := range 30 {
+		create(1 + i)
+	}
+	time.Sleep(10 * time.Second)
+	_, err := s.Kinds().IPPools().Patch(s.Context(), "p0", "application/merge-patch+json", []byte(`{"status": {"totalIPCount": 7}}`), metav1.PatchOptions{}, "status")
+	s.must(err)
+	time.Sleep(3 * time.Second)
+	if total := statusOf("p0").TotalIPCount; *total != 1 {
+		s.Errorf("during the survey of other pools, a wrong count of %d stays", *total)
+	}
+	time.Sleep(5 * time.Minute)
+	for i := range 31 {
+		if status := statusOf(fmt.Sprint("p", i)); !meta.IsStatusConditionTrue(status.Conditions, v2beta1.ConditionSurveyed) {
+			s.Errorf("pool p%d has the conditions %v", i, status.Conditions)
+		}
+	}
 }
 
 func thirtyApplications(s *site) {

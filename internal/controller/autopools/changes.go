@@ -29,6 +29,9 @@ const (
 
 func (r *reconciler) enqueue(delay time.Duration, subnets ...string) {
 	for _, name := range subnets {
+		if delay == demandDelay {
+			r.lastDemand.Store(name, time.Now())
+		}
 		r.queue.AddAfter(name, delay)
 	}
 }

@@ -15,8 +15,8 @@ const (
 	// resurveyInterval is how often a subnet is surveyed again while it lacks addresses, and pods of another IPAM
 	// have some.
 	resurveyInterval = time.Minute
-	// maxSurveyAge is the greatest age of a listing of pods that a subnet's survey reuses. It lets the subnets of a
-	// dual-stack application share one listing.
+	// maxSurveyAge is how long before the demand for a subnet's addresses a listing of pods may have begun, to serve
+	// the subnet's survey. So subnets that wait in the queue together share one listing, as do those of a dual-stack application.
 	maxSurveyAge = time.Second
 )
 
@@ -30,7 +30,7 @@ type subnetSurvey struct {
 
 // planWithoutForeignAddresses returns a plan that gives no pool an address which a pod has from another IPAM. It
 // surveys a subnet before the first address is taken from the subnet's current spec.
-func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetplan.State) (subnetplan.Plan, error) {
+func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetplan.State, asked time.Time) (subnetplan.Plan, error) {
 	s.mu.Lock()
 	last, subnet := s.surveys[state.Name], state.Subnet
 	if subnet == nil {
@@ -53,15 +53,15 @@ func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetp
 		plan.RecheckNoLaterThan(due)
 		return plan, nil
 	}
-	if err := s.surveySubnet(ctx, state); err != nil {
+	if err := s.surveySubnet(ctx, state, asked); err != nil {
 		return subnetplan.Plan{}, err
 	}
-	return s.planWithoutForeignAddresses(ctx, state)
+	return s.planWithoutForeignAddresses(ctx, state, asked)
 }
 
 // surveySubnet stores which addresses of the subnet pods use without a lease or pin.
-func (s *Syncer) surveySubnet(ctx context.Context, state *subnetplan.State) error {
-	holders, err := s.Surveyor.FindHoldersInSubnet(ctx, state.Subnet, state.Now.Add(-maxSurveyAge))
+func (s *Syncer) surveySubnet(ctx context.Context, state *subnetplan.State, asked time.Time) error {
+	holders, err := s.Surveyor.FindHoldersInSubnet(ctx, state.Subnet, asked.Add(-maxSurveyAge))
 	if err != nil {
 		return err
 	}

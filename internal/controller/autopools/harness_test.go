@@ -23,6 +23,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -57,6 +58,8 @@ type site struct {
 	name    string
 	// network begins all addresses of the subnet, such as "10.6.1.".
 	network string
+	// listingTakes is how long the controller waits for a list of all pods, and for one of all endpoints.
+	listingTakes time.Duration
 }
 
 func newSite(t *testing.T, c *memtest.Cluster) *site {
@@ -101,6 +104,10 @@ func (s *site) startController() (sent *requests, stop func()) {
 			sent.mu.Lock()
 			sent.sent = append(sent.sent, r)
 			sent.mu.Unlock()
+			isOfSurvey := r.URL.Path == "/api/v1/pods" || strings.HasSuffix(r.URL.Path, "v2beta1/spiderendpoints")
+			if isOfSurvey && !r.URL.Query().Has("watch") && !clock.Sleep(r.Context(), s.listingTakes, nil) {
+				return nil, context.Cause(r.Context())
+			}
 			return next.RoundTrip(r)
 		})
 	})

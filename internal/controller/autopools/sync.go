@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -51,17 +52,17 @@ type Result struct {
 
 // Sync writes the changes that a subnet needs. The state comes from caches. If it calls for no change, Sync sends no
 // request. Otherwise Sync reads the subnet and its pools again, so that it never takes an address twice, and writes
-// the plan that follows from them.
-func (s *Syncer) Sync(ctx context.Context, state subnetplan.State) (Result, error) {
+// the plan that follows from them. asked is when the last demand for addresses was seen.
+func (s *Syncer) Sync(ctx context.Context, state subnetplan.State, asked time.Time) (Result, error) {
 	state.AwaitsSurveys = true
-	plan, err := s.planWithoutForeignAddresses(ctx, &state)
+	plan, err := s.planWithoutForeignAddresses(ctx, &state, asked)
 	if err != nil || len(plan.Changes) == 0 {
 		return Result{Plan: plan}, err
 	}
 	if err := s.readSubnetAndPools(ctx, &state); err != nil {
 		return Result{}, err
 	}
-	if plan, err = s.planWithoutForeignAddresses(ctx, &state); err != nil {
+	if plan, err = s.planWithoutForeignAddresses(ctx, &state, asked); err != nil {
 		return Result{}, err
 	}
 	result := Result{Plan: plan, Errors: make([]error, len(plan.Changes))}

@@ -340,7 +340,9 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 		r.enqueueNodeNumbering()
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
-	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); surveyErr != nil {
+	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); errors.Is(surveyErr, survey.ErrBusy) {
+		return true, err
+	} else if surveyErr != nil {
 		return false, errors.Join(err, surveyErr)
 	}
 	if pool.DeletionTimestamp == nil {

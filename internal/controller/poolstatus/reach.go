@@ -31,7 +31,7 @@ func (r *reconciler) setReachableCondition(pool *v2beta1.SpiderIPPool, addrs *ne
 			c.Status, c.Reason = metav1.ConditionFalse, "OverlapsServices"
 			c.Message = fmt.Sprintf("the addresses overlap with %s, the network of services: what pods send there goes to services. "+
 				"Use another subnet", strings.Join(services, " and "))
-		} else if apart := nodesOutsideNetworks(r.Nodes.All(), controllerNodeSubnets()); len(apart) > 0 && r.hasRoutedAddresses(addrs) {
+		} else if apart := r.nodesApartFrom(addrs); len(apart) > 0 {
 			c.Status, c.Reason = metav1.ConditionFalse, "NodesApart"
 			c.Message = fmt.Sprintf("the controller's node is in another L2 segment than %s: packets between their pods and those of other nodes go through a gateway. "+
 				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.JoinFirstNames(apart, maxListedNodes))
@@ -52,6 +52,15 @@ func overlappingServiceCIDRs(addrs *netipx.IPSet, coordinators []*v2beta1.Spider
 		}
 	}
 	return cidrs
+}
+
+// nodesApartFrom returns the nodes that the routes to the addresses do not reach directly. It looks at nodes only if
+// there are such routes.
+func (r *reconciler) nodesApartFrom(addrs *netipx.IPSet) []string {
+	if !r.hasRoutedAddresses(addrs) {
+		return nil
+	}
+	return nodesOutsideNetworks(r.Nodes.All(), controllerNodeSubnets())
 }
 
 // nodesOutsideNetworks returns the sorted names of the nodes that have an InternalIP outside all the given

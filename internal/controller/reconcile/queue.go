@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -24,7 +25,8 @@ const (
 	maxBackoff        = 5 * time.Second
 	slowRetryDelay    = 30 * time.Second
 	maxFastRetries    = 40
-	// reconcileTimeout limits the processing of one key, in case the API server does not respond.
+	// reconcileTimeout limits the processing of one key, in case the API server does not respond. Each page of a
+	// list begins this time anew.
 	reconcileTimeout = time.Minute
 )
 
@@ -76,7 +78,7 @@ func (q Queue[K]) processNextKey(ctx context.Context, log *slog.Logger, reconcil
 		return false
 	}
 	defer q.Done(key)
-	limited, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	limited, cancel := bounded.WithStallTimeout(ctx, reconcileTimeout)
 	defer cancel()
 	var again bool
 	var err error
