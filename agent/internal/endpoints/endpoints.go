@@ -2,7 +2,7 @@
 // an endpoint, desired.go computes its content, and machine.go chooses among the pods of a virtual machine.
 // repair.go finds outdated endpoints, lost.go removes addresses that a pod has lost, and replay.go rewrites
 // endpoints after a restore of etcd. view.go caches the API server's endpoints, and burst.go delays writes
-// while many pods start.
+// while many pods start or leave.
 package endpoints
 
 import (
@@ -83,7 +83,7 @@ type Config struct {
 // the Writer only updates the object.
 type Writer struct {
 	Config
-	burst podStartBurst
+	burst podBurst
 }
 
 // New returns a Writer. [Writer.Run] processes its queue.
@@ -124,7 +124,7 @@ func (w *Writer) InvalidateAndEnqueue(namespace, name string) {
 // write waits until these starts have ended.
 func (w *Writer) EnqueueStartingPod(namespace, pod string) {
 	key := namespace + "/" + pod
-	w.burst.recordPodStart(w.Now(), key)
+	w.burst.recordPod(w.Now(), key)
 	w.Queue.Add(key)
 }
 
@@ -132,17 +132,20 @@ func (w *Writer) EnqueueStartingPod(namespace, pod string) {
 // come.
 func (w *Writer) expectsFurtherAdd(key string) bool {
 	pod, ok := w.Pods.Get(key)
-	return ok && !w.cniAddProgressOf(pod, w.journalEntriesOfPod(pod)).allAddsDone()
+	return ok && pod.DeletionTimestamp == nil && !w.cniAddProgressOf(pod, w.journalEntriesOfPod(pod)).allAddsDone()
 }
 
 // EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. A stateless pod
-// that is being deleted is enqueued by its last CNI DEL. One that gets another sandbox is enqueued after half of
-// the cool-down: it usually has its addresses again by then, and otherwise no other pod has them yet.
+// that is being deleted is enqueued by its last CNI DEL, and is part of a burst as a starting pod is. One that gets
+// another sandbox is enqueued after half of the cool-down: it usually has its addresses again by then, and otherwise no other pod has them yet.
 func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
 		ended := !ok || identity.RuntimePodUID(pod) != e.Owner.PodUID || cluster.HasTerminalPhase(pod)
 		leaving := !ended && pod.DeletionTimestamp != nil && !e.Sticky && len(w.journalEntriesOfPod(pod)) == 0
+		if leaving {
+			w.burst.recordPod(w.Now(), e.Namespace+"/"+e.Pod)
+		}
 		if ended || leaving {
 			w.Enqueue(e.Namespace, e.Pod)
 		} else if pod.DeletionTimestamp == nil && !e.Sticky {

@@ -49,7 +49,7 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 // for.
 func TestEndpointsWaitForABurstOfPodsToEnd(t *testing.T) {
 	began := time.Now()
-	var b podStartBurst
+	var b podBurst
 	at := func(after time.Duration, want time.Duration) {
 		t.Helper()
 		if got := b.remainingWriteDelay(began.Add(after), "0", expectsNoAdd); got != want && (got > 0 || want > 0) {
@@ -58,35 +58,35 @@ func TestEndpointsWaitForABurstOfPodsToEnd(t *testing.T) {
 	}
 	at(0, 0)
 	startPods(&b, began, maxPromptPods+1)
-	at(0, podStartBurstEndGap)
-	at(podStartBurstEndGap, 0)
-	last := podStartBurstEndGap / 2
-	b.recordPodStart(began.Add(last), "later")
-	at(podStartBurstEndGap, last)
-	at(last+podStartBurstEndGap, 0)
-	for ; last < 2*maxWriteDelayDuringBurst; last += podStartBurstEndGap / 2 {
-		b.recordPodStart(began.Add(last), last.String())
-		at(last, min(podStartBurstEndGap, maxWriteDelayDuringBurst-last))
+	at(0, podBurstEndGap)
+	at(podBurstEndGap, 0)
+	last := podBurstEndGap / 2
+	b.recordPod(began.Add(last), "later")
+	at(podBurstEndGap, last)
+	at(last+podBurstEndGap, 0)
+	for ; last < 2*maxWriteDelayDuringBurst; last += podBurstEndGap / 2 {
+		b.recordPod(began.Add(last), last.String())
+		at(last, min(podBurstEndGap, maxWriteDelayDuringBurst-last))
 	}
-	last += podStartBurstEndGap
+	last += podBurstEndGap
 	startPods(&b, began.Add(last), maxPromptPods+1) // Another burst begins.
-	at(last, podStartBurstEndGap)
+	at(last, podBurstEndGap)
 }
 
 func expectsNoAdd(string) bool { return false }
 
 // startPods records the starts of pods whose queue keys are the numbers below count.
-func startPods(b *podStartBurst, now time.Time, count int) {
+func startPods(b *podBurst, now time.Time, count int) {
 	for i := range count {
-		b.recordPodStart(now, strconv.Itoa(i))
+		b.recordPod(now, strconv.Itoa(i))
 	}
 }
 
 func TestEndpointsOfAFewPodsAreWrittenPromptly(t *testing.T) {
 	now := time.Now()
-	var b podStartBurst
-	startPods(&b, now.Add(-podStartBurstEndGap), 100) // An earlier burst has just ended.
-	for range 3 {                                     // Each pod has three interfaces.
+	var b podBurst
+	startPods(&b, now.Add(-podBurstEndGap), 100) // An earlier burst has just ended.
+	for range 3 {                                // Each pod has three interfaces.
 		startPods(&b, now, maxPromptPods)
 	}
 	for _, key := range []string{"0", strconv.Itoa(maxPromptPods - 1), "a pod that leaves"} {
@@ -100,12 +100,26 @@ func TestEndpointsOfAFewPodsAreWrittenPromptly(t *testing.T) {
 }
 
 func TestPodWithTwoInterfacesCostsOneWrite(t *testing.T) {
-	for answered, want := range map[string]time.Duration{"eth0": podStartBurstEndGap, "net1": promptWriteDelay} {
+	for answered, want := range map[string]time.Duration{"eth0": podBurstEndGap, "net1": promptWriteDelay} {
 		w, _ := writerWithPod(t, lease.Entry{State: lease.Assigned, Container: "c", Owner: lease.Owner{Interface: answered}})
 		now := time.Now()
-		w.burst.recordPodStart(now, "default/web")
+		w.burst.recordPod(now, "default/web")
 		if got := w.burst.remainingWriteDelay(now, "default/web", w.expectsFurtherAdd); got != want {
 			t.Errorf("after the ADD of %s the endpoint waits for %s, want %s", answered, got, want)
+		}
+	}
+}
+
+func TestEndpointOfALeavingPodWaitsOnlyForABurst(t *testing.T) {
+	for others, want := range map[int]time.Duration{maxPromptPods - 1: promptWriteDelay, maxPromptPods: podBurstEndGap} {
+		w, pod := writerWithPod(t, lease.Entry{State: lease.Cooling, Since: time.Now(), Owner: lease.Owner{Interface: "eth0"}})
+		now := metav1.Now()
+		pod.DeletionTimestamp, w.Now, w.Queue = &now, func() time.Time { return now.Time }, NewQueue()
+		t.Cleanup(w.Queue.ShutDown)
+		startPods(&w.burst, now.Time, others)
+		w.EnqueueForReleasedAddresses(w.Lessee.Entries())
+		if got := w.burst.remainingWriteDelay(now.Time, "default/web", w.expectsFurtherAdd); got != want || w.Queue.Len() != 1 {
+			t.Errorf("after %d other pods, %d endpoints wait for %s, want one for %s", others, w.Queue.Len(), got, want)
 		}
 	}
 }
@@ -165,7 +179,7 @@ func TestAddressThatTheJournalLacksCountsAsReleasedOnlyOnceItsPodHasEnded(t *tes
 // All of them at once would hold up the pods that still start.
 func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 	const rate, minutes = 10, 2
-	var b podStartBurst
+	var b podBurst
 	began := time.Now()
 	var started []time.Time
 	var cooledDown time.Time
@@ -176,7 +190,7 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			recently = 0
 		}
 		if tick%(100/rate) == 0 {
-			b.recordPodStart(now, strconv.Itoa(tick))
+			b.recordPod(now, strconv.Itoa(tick))
 			started = append(started, now)
 		}
 		if written == len(started) || b.remainingWriteDelay(now, "", expectsNoAdd) > 0 || now.Before(cooledDown) {
@@ -191,7 +205,7 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			t.Fatalf("%s after the first pod, %d endpoints are written in a second in which %d pods start", now.Sub(began), recently, rate)
 		}
 	}
-	if pause := b.pauseAfterWrite(b.lastStart.Add(podStartBurstEndGap), 100); pause > 0 {
+	if pause := b.pauseAfterWrite(b.last.Add(podBurstEndGap), 100); pause > 0 {
 		t.Errorf("after the burst, endpoints wait for %s", pause)
 	}
 }
