@@ -80,7 +80,7 @@ func (n *Network) findFault(ctx context.Context, isGateway func(netip.Addr) bool
 	case n.Master != "":
 		return findMasterFault(n.Master)
 	case n.Type == "macvlan", n.Type == "ipvlan":
-		return findMasterFault(findDefaultRouteInterface())
+		return findDefaultMasterFault()
 	case n.DeviceID != "":
 		return n.findPhysicalFunctionFault()
 	}

@@ -22,15 +22,19 @@ func findMasterFault(name string) *Fault {
 	if err != nil {
 		return nil
 	}
+	return findLinkFault(link)
+}
+
+func findLinkFault(link netlink.Link) *Fault {
 	if state := describeDeadLink(link); state != "" {
-		return newCarrierFault(fmt.Sprintf("interface %s of this node %s", name, state))
+		return newCarrierFault(fmt.Sprintf("interface %s of this node %s", link.Attrs().Name, state))
 	}
 	return nil
 }
 
-// findDefaultRouteInterface returns the interface that macvlan and ipvlan use if their configuration names no
-// master, or "".
-func findDefaultRouteInterface() string {
+// findDefaultMasterFault checks the interface that macvlan and ipvlan use if their configuration names no master: that of the
+// first default route.
+func findDefaultMasterFault() *Fault {
 	routes, _ := netns.Dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
 	for _, route := range routes {
 		if route.Dst != nil {
@@ -39,10 +43,10 @@ func findDefaultRouteInterface() string {
 			}
 		}
 		if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
-			return link.Attrs().Name
+			return findLinkFault(link)
 		}
 	}
-	return ""
+	return nil
 }
 
 // describeDeadLink returns why a link carries no traffic off the node, as in "is down". It returns "" for a
