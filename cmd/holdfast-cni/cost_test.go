@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net/http"
 	"net/netip"
 	"os"
 	"strings"
@@ -101,6 +102,39 @@ func TestCoordinatorStaysWithinItsNetlinkBudgets(t *testing.T) {
 			// A DEL reads the routes and set elements of all pods, to clean up after pods that had no DEL.
 			if run.verb == "ADD" && got != inSmallCrowd[j] {
 				t.Errorf("%s differs from the same among %d pods: %+v", what, crowds[0], inSmallCrowd[j])
+			}
+		}
+	}
+}
+
+// Each plugin is called as the chart's macvlan network configures it. The budgets of ADD and DEL are a tenth above
+// the counts on amd64.
+func TestPluginsStayWithinTheirSystemCalls(t *testing.T) {
+	t.Parallel()
+	node, pods := newNodeWithPods(t, 2)
+	pods[0].add(t, "eth0", "") // A node's first pod sets the node up.
+	p := pods[1]
+	agent := newAgent(t, http.StatusOK, `{"addresses":[{"prefix":"10.6.0.102/16","gateway":"10.6.0.1","pool":"p"}],"enableLinkDetection":true}`)
+	ipam := func(keys string) func(string) (string, []string) {
+		return func(verb string) (string, []string) {
+			const conf = `{"cniVersion":"1.0.0","name":"lan","type":"macvlan","master":"eth0","ipam":{"type":"spiderpool","ipam_unix_socket_path":%q%s}}`
+			return fmt.Sprintf(conf, agent.socket, keys), environment(verb, "CNI_NETNS="+p.Path)
+		}
+	}
+	for _, run := range []struct {
+		what, plugin string
+		invocation   func(verb string) (stdin string, env []string)
+		budgets      [2]int
+	}{
+		{"the IPAM", "spiderpool", ipam(`,"announce":false`), [2]int{92, 45}},
+		{"the IPAM without a coordinator", "spiderpool", ipam(""), [2]int{160, 45}},
+		{"the coordinator", "coordinator", func(verb string) (string, []string) { return p.invocation(verb, "eth0", "") }, [2]int{560, 175}},
+	} {
+		for i, verb := range []string{"ADD", "DEL"} {
+			stdin, env := run.invocation(verb)
+			calls, budget := tracePlugin(t, node.Path, run.plugin, stdin, env, nil).calls, run.budgets[i]
+			if t.Logf("%s of %s: %d system calls", verb, run.what, calls); calls > budget || calls < budget/2 {
+				t.Errorf("%s of %s has a budget of %d, and has to need at least half of it", verb, run.what, budget)
 			}
 		}
 	}

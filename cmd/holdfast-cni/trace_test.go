@@ -48,6 +48,8 @@ func (r *netlinkRequest) isTransaction() bool {
 type netlinkTrace struct {
 	sockets  []*netlinkSocket
 	requests []*netlinkRequest
+	// calls counts the system calls of all kinds that the plugin's work causes.
+	calls int
 
 	beforeRequest func(*netlinkRequest)
 	nodeNetns     string
@@ -69,8 +71,14 @@ type syscallInfo struct {
 // beforeRequest is not nil, trace calls it before the kernel sees a request.
 func (p *pod) trace(t *testing.T, verb, name string, beforeRequest func(*netlinkRequest)) *netlinkTrace {
 	t.Helper()
-	dir := t.TempDir()
 	stdin, env := p.invocation(verb, name, "")
+	return tracePlugin(t, p.node.Path, "coordinator", stdin, env, beforeRequest)
+}
+
+// tracePlugin is trace for any plugin, on the node with this network namespace.
+func tracePlugin(t *testing.T, nodeNetns, plugin, stdin string, env []string, beforeRequest func(*netlinkRequest)) *netlinkTrace {
+	t.Helper()
+	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "stdin"), []byte(stdin), 0o600))
 	input, err := os.Open(filepath.Join(dir, "stdin"))
 	must(t, err)
@@ -82,8 +90,7 @@ func (p *pod) trace(t *testing.T, verb, name string, beforeRequest func(*netlink
 	// Only the thread that starts a process can trace it. If the test fails, the thread ends and the kernel kills
 	// the plugin.
 	runtime.LockOSThread()
-	program := filepath.Join(bin, "coordinator")
-	pid := startInNamespace(t, p.node.Path, program, &syscall.ProcAttr{
+	pid := startInNamespace(t, nodeNetns, filepath.Join(bin, plugin), &syscall.ProcAttr{
 		Env: env, Files: []uintptr{input.Fd(), output.Fd(), output.Fd()}, Sys: &syscall.SysProcAttr{Ptrace: true, Setpgid: true},
 	})
 	tr := &netlinkTrace{beforeRequest: beforeRequest, socketByFD: map[uint64]*netlinkSocket{}, callByThread: map[int]syscallInfo{}}
@@ -91,7 +98,7 @@ func (p *pod) trace(t *testing.T, verb, name string, beforeRequest func(*netlink
 	runtime.UnlockOSThread()
 	if status.ExitStatus() != 0 {
 		printed, _ := os.ReadFile(output.Name())
-		t.Fatalf("%s ended with the status %#x and printed %s", verb, status, printed)
+		t.Fatalf("%s ended with the status %#x and printed %s", plugin, status, printed)
 	}
 	return tr
 }
@@ -174,10 +181,25 @@ func (tr *netlinkTrace) recordSyscallStop(t *testing.T, thread int) {
 		t.Fatalf("read a system call, which needs Linux 5.3: %v", errno)
 	case info.op == unix.PTRACE_SYSCALL_INFO_ENTRY:
 		tr.callByThread[thread] = info
+		if isWork(info.value) {
+			tr.calls++
+		}
 		tr.recordEntry(t, info)
 	case info.op == unix.PTRACE_SYSCALL_INFO_EXIT && info.value >= 0:
 		tr.recordResult(t, thread, tr.callByThread[thread], int(info.value))
 	}
+}
+
+// isWork reports whether a system call is not one of those with which Go's runtime manages threads, signals and
+// memory, or polls. Their number depends on timing.
+func isWork(number int64) bool {
+	switch number {
+	case unix.SYS_FUTEX, unix.SYS_NANOSLEEP, unix.SYS_SCHED_YIELD, unix.SYS_EPOLL_PWAIT, unix.SYS_CLONE, unix.SYS_EXIT, unix.SYS_GETTID,
+		unix.SYS_GETPID, unix.SYS_TGKILL, unix.SYS_RT_SIGACTION, unix.SYS_RT_SIGPROCMASK, unix.SYS_RT_SIGRETURN, unix.SYS_SIGALTSTACK,
+		unix.SYS_MMAP, unix.SYS_MUNMAP, unix.SYS_MADVISE, unix.SYS_PRCTL, unix.SYS_SCHED_GETAFFINITY, unix.SYS_PREAD64, unix.SYS_RESTART_SYSCALL:
+		return false
+	}
+	return true
 }
 
 func (tr *netlinkTrace) recordEntry(t *testing.T, call syscallInfo) {
