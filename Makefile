@@ -183,23 +183,27 @@ mutants: test-programs ## plant each known bug in our own code and see which tes
 	nice go run ./mutants $(if $(MOST),-most $(MOST)) $(if $(SHARE),-share $(SHARE)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
 
 LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/compat/releases.txt))
-$(LAST_RELEASE):
-	rm -rf $@.tree && mkdir -p $@.tree
-	git archive $(@F) | tar --extract --directory $@.tree
-	go -C $@.tree build -ldflags "-s -w" -o programs/ ./cmd/holdfast-agent ./cmd/holdfast-controller
-	mv $@.tree/programs $@ && rm -rf $@.tree
+$(LAST_RELEASE)/holdfast-cni:
+	rm -rf $(@D) $(@D).tree && mkdir -p $(@D).tree
+	git archive $(notdir $(@D)) | tar --extract --directory $(@D).tree
+	go -C $(@D).tree build -ldflags "-s -w" -o programs/ ./cmd/holdfast-agent ./cmd/holdfast-controller ./cmd/holdfast-cni
+	mv $(@D).tree/programs $(@D) && rm -rf $(@D).tree
 
-crash: build $(LAST_RELEASE) $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
+crash: build $(LAST_RELEASE)/holdfast-cni $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
 	@mkdir -p $(RESULTS)
 	go build -o $(BIN)/crash ./e2e/crash
 	$(BIN)/crash -earlier $(LAST_RELEASE) -json $(RESULTS)/crash.json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
 
-.PHONY: bench bench-docs counts microbench
+.PHONY: bench bench-docs regression counts microbench
 bench: build $(BIN)/etcd $(BIN)/kube-apiserver $(if $(QUICK),,$(BIN)/whereabouts $(BIN)/multus $(BIN)/helm) ## what a pod start costs beside the alternatives, as root (EXTENT=manual or goals for a short run, HOLDFAST=directory of another build, OUT=directory, PODS=1000 ROUNDS=5 LIMIT=2m PEER_LIMIT=5s IDLE=1m CROWD=10000, RESUME=yes after an interruption)
 	@go build -o $(BIN)/bench ./bench
 	$(BIN)/bench $(if $(QUICK),--quick --json $(RESULTS)/counts.json) $(if $(EXTENT),--extent $(EXTENT)) $(if $(HOLDFAST),--holdfast $(HOLDFAST)) $(if $(OUT),--out $(OUT)) $(if $(PODS),--pods $(PODS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(LIMIT),--limit $(LIMIT)) $(if $(PEER_LIMIT),--peer-limit $(PEER_LIMIT)) $(if $(IDLE),--idle $(IDLE)) $(if $(CROWD),--crowd $(CROWD)) $(if $(RESUME),--resume)
 	$(if $(QUICK),exit 0)
 	echo "==> figures and tables are in $(or $(OUT),build/bench); make bench-docs shows those of build/bench in docs/performance.md"
+
+regression: build $(LAST_RELEASE)/holdfast-cni $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/host-local ## the IPAM's times beside those of the last release, in turns: a quarter more fails (as root, on idle cores; ROUNDS=5)
+	@go build -o $(BIN)/bench ./bench
+	$(BIN)/bench --previous $(LAST_RELEASE) --systems holdfast,host-local --scenarios plenty,scarce --extent goals --rounds $(or $(ROUNDS),5) --out $(BUILD)/regression --json $(RESULTS)/regression.json
 
 # The page has each of its two tables between two marks. All others are in bench/tables.md.
 bench-docs: ## put what `make bench` has found last into docs/performance.md
@@ -212,14 +216,17 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, the coordinator's netlink traffic among 10 and 250 pods (needs root), and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
-	LONG=yes go test -count 1 -v -run '^TestCoordinatorStaysWithinItsNetlinkBudgets$$' ./cmd/holdfast-cni
+	LONG=yes go test -count 1 -v -run '^(TestCoordinatorStaysWithinItsNetlinkBudgets|TestPluginsStayWithinTheirSystemCalls)$$' ./cmd/holdfast-cni
 	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/dns ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission
 
-.PHONY: scale
+.PHONY: scale scale-controller
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)
 	@go build -o $(BIN)/scale ./bench/scale
 	$(BIN)/scale $(if $(AGENTS),--agents "$$(tr -s ' ' , <<<"$(strip $(AGENTS))")") $(if $(PODS),--pods $(PODS)) $(if $(RATE),--rate $(RATE)) $(if $(REPLICAS),--replicas $(REPLICAS)) $(if $(IDLE),--idle $(IDLE)) $(if $(HOLDDOWN),--hold-down $(HOLDDOWN))
+
+scale-controller: build $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm ## the controller's memory and times in clusters of growing size, which fails if they grow faster (PODS=1500,15000,150000; the largest needs 16 GiB)
+	@go run ./bench/elected $(if $(PODS),--pods $(PODS))
 
 microbench: ## the hot paths with their allocations, ten times, for benchstat (into build/bench/micro.txt)
 	@mkdir -p $(BUILD)/bench

@@ -169,7 +169,7 @@ func TestWrongCommandLineTellsWhatToWrite(t *testing.T) {
 		{"--batch 0", "want 1 to"},
 		{"--chain-concurrency 0", "like 1,10,40"},
 		{"--running 5000", "like 10,250"},
-		{"--json x", "only a --quick run is judged"},
+		{"--json x", "only a run with --quick or --previous is judged"},
 		{"more", "there are only flags"},
 	} {
 		err := Main(t.Context(), append([]string{"bench"}, strings.Fields(c.args)...))
@@ -203,7 +203,7 @@ func TestTableHasEachFigureInItsPlace(t *testing.T) {
 		"plenty, 1 at a time holdfast waited patch ipblocks 0.50; background get spiderendpoints 1.00",
 		"plenty, 1 at a time host-local 0.75 (0.75 to 0.75) 1.50 (1.50 to 1.50) 0.50 (0.50 to 0.50)",
 		"ADD in ms: median, 99th percentile plenty, 1 at a time 3.0, 9 4.0, 6",
-		"the IPAM's ADD against host-local, 1 at a time 0.75 (0.75 to 0.75) 1 or less yes",
+		"the IPAM's ADD against host-local, 1 at a time 0.75 (0.75 to 0.75) 1.1 or less yes",
 	} {
 		if !lines[want] {
 			t.Errorf("no line %q in\n%s", want, &out)

@@ -62,7 +62,7 @@ func (o *options) chainCases(round, running int) []chainCase {
 			for _, multus := range []string{thinMultus, thickMultus, noMultus} {
 				for i := range ipams {
 					c := chainCase{ipams[(i+round-1)%len(ipams)], multus, name, running, concurrency}
-					if c.exists() && o.measuresCase(round, c) {
+					if c.exists() && o.measuresCase(c) {
 						cases = append(cases, c)
 					}
 				}
@@ -79,25 +79,18 @@ func (c chainCase) exists() bool {
 	return c.Multus != noMultus || !needsMultus
 }
 
-// measuresCase reports whether a round of the run's extent includes a case. The smaller extents repeat only
-// the cases in which the goals compare systems that are close to each other.
-func (o *options) measuresCase(round int, c chainCase) bool {
+// measuresCase reports whether the run's extent includes a case. The smaller extents have only the lowest and the
+// highest concurrency.
+func (o *options) measuresCase(c chainCase) bool {
 	few, alone := c.Running == o.running[0], c.Concurrency == o.chainConcurrency[0]
-	atOnce := c.Concurrency == o.chainConcurrency[len(o.chainConcurrency)-1]
-	inGoals := alone || atOnce
-	if !few {
-		inGoals = alone && c.Multus == noMultus
+	isExtreme := alone || c.Concurrency == o.chainConcurrency[len(o.chainConcurrency)-1]
+	switch o.extent {
+	case manualExtent:
+		return isExtreme && (few || c.Interface == ifname)
+	case goalsExtent:
+		return isExtreme && c.Interface == ifname && (few || alone && c.Multus == noMultus)
 	}
-	inGoals = inGoals && c.Interface == ifname
-	switch {
-	case o.extent == wholeExtent:
-		return true
-	case round > 1:
-		return inGoals && c.IPAM != whereaboutsName
-	case o.extent == goalsExtent:
-		return inGoals
-	}
-	return few || c.Interface == ifname
+	return true
 }
 
 // chainTurn is a round's part with one number of running pods.

@@ -45,36 +45,31 @@ func (r *report) measuredCases() []chainCase {
 // chainSummary returns the manual's table of the whole chain, with the IPAMs side by side.
 func (r *report) chainSummary() table {
 	t := table{
-		title: "The whole chain: median of ADD / DEL in ms",
+		title: fmt.Sprintf("The whole chain: median of ADD / DEL in ms, rounds: %d", r.Rounds),
 		note:  r.edition(),
-		head:  []string{"", "Multus", "at a time", "rounds", holdfastName, hostLocalName, whereaboutsName},
+		head:  []string{"", "Multus", "at a time", holdfastName, hostLocalName, whereaboutsName},
 	}
 	for _, c := range r.measuredCases() {
 		if c.IPAM != holdfastName {
 			continue
 		}
-		rounds := len(r.batchesOf(c))
-		cells := []string{t.under(c.situation()), c.Multus, fmt.Sprint(c.Concurrency), fmt.Sprint(rounds)}
+		cells := []string{t.under(c.situation()), c.Multus, fmt.Sprint(c.Concurrency)}
 		for _, ipam := range t.head[len(cells):] {
-			cells = append(cells, r.summarizeCase(c.withIPAM(ipam), rounds))
+			cells = append(cells, r.summarizeCase(c.withIPAM(ipam)))
 		}
 		t.add(cells...)
 	}
 	return t
 }
 
-// summarizeCase returns a cell of the summary, in a row with this number of rounds.
-func (r *report) summarizeCase(c chainCase, rounds int) string {
-	own := len(r.batchesOf(c))
-	if own == 0 {
+// summarizeCase returns a cell of the summary.
+func (r *report) summarizeCase(c chainCase) string {
+	if len(r.batchesOf(c)) == 0 {
 		return "-"
 	}
 	cell := fmt.Sprintf("%.0f / %.0f", quantile(r.chainTimes(c, addVerb), 0.5), quantile(r.chainTimes(c, delVerb), 0.5))
 	if failed, total := r.failedSandboxes(c); failed > 0 {
 		cell += fmt.Sprintf(", %d of %d failed", failed, total)
-	}
-	if own != rounds {
-		cell += fmt.Sprintf(" (rounds: %d)", own)
 	}
 	return cell
 }

@@ -39,9 +39,6 @@ func (r *report) glance() table {
 				cell := "-"
 				if y := find(all, system, x.title()); y != nil {
 					cell = figure.of(y)
-					if len(y.stages) != len(x.stages) {
-						cell += fmt.Sprintf(" (rounds: %d)", len(y.stages))
-					}
 				}
 				cells = append(cells, cell)
 			}

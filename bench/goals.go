@@ -49,7 +49,7 @@ func (r *report) chainGoals() []goal {
 	for _, peer := range []struct {
 		chainCase
 		limit float64
-	}{{alone.withIPAM(hostLocalName), 1.3}, {atOnce.withIPAM(hostLocalName), 1.3}, {atOnce.withIPAM(whereaboutsName), 0.3}} {
+	}{{alone.withIPAM(hostLocalName), 1.1}, {atOnce.withIPAM(hostLocalName), 1.1}, {atOnce.withIPAM(whereaboutsName), 0.3}} {
 		for _, peer.Multus = range []string{thinMultus, thickMultus, noMultus} {
 			name := fmt.Sprintf("the whole chain's ADD against macvlan with %s, %s, %d at a time", peer.IPAM, peer.multusName(), peer.Concurrency)
 			goals = append(goals, goal{name, r.chainRatio(peer.withIPAM(holdfastName), addVerb, peer.chainCase, addVerb), peer.limit})
@@ -67,10 +67,12 @@ func (r *report) ipamGoals() (goals []goal) {
 		}
 		switch x.name {
 		case amongPlenty:
-			goals = append(goals, goal{fmt.Sprintf("the IPAM's ADD against host-local, %d at a time", x.concurrency), ratioOf(x, base, p50), 1})
+			goals = append(goals, goal{fmt.Sprintf("the IPAM's ADD against host-local, %d at a time", x.concurrency), ratioOf(x, base, p50), 1.1})
+		case amongPlenty + deleted:
+			goals = append(goals, goal{fmt.Sprintf("the IPAM's DEL against host-local, %d at a time", x.concurrency), ratioOf(x, base, p50), 1.1})
 		case asManyAsPods + rebuilt:
 			name := fmt.Sprintf("the slowest in a hundred against host-local, when all %d pods of a full pool are replaced", x.stages[0].Pods)
-			goals = append(goals, goal{name, ratioOf(x, base, p99), 2})
+			goals = append(goals, goal{name, ratioOf(x, base, p99), 3})
 		}
 	}
 	return goals

@@ -1,16 +1,13 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,9 +22,11 @@ import (
 // holdfast runs Holdfast with the default settings of conf.yml. As in the chart, each node has an agent, and
 // the controller is a separate process.
 type holdfast struct {
-	lab    *lab
-	plug   string
-	agents []*agent
+	// programs is the directory of the build.
+	programs string
+	lab      *lab
+	plug     string
+	agents   []*agent
 	// controller has no socket.
 	controller *agent
 }
@@ -41,7 +40,7 @@ type agent struct {
 func (h *holdfast) open(ctx context.Context, l *lab) error {
 	h.lab, h.plug = l, filepath.Join(l.dir, "spiderpool")
 	// The plugin takes its role from the name that it is called by.
-	if err := os.Symlink(l.program("holdfast-cni"), h.plug); err != nil {
+	if err := os.Symlink(filepath.Join(h.programs, "holdfast-cni"), h.plug); err != nil {
 		return err
 	}
 	var err error
@@ -79,7 +78,7 @@ func (h *holdfast) start(node, program string, flags ...string) (*agent, error) 
 	// No connection originates from this loopback address, so no ephemeral port can collide with the
 	// listener.
 	a := &agent{http: fmt.Sprintf("127.%d.%d.%d:5710", 1+rand.IntN(250), rand.IntN(250), 1+len(h.all()))}
-	a.process, err = apitest.Run(dir, h.lab.program(program), append(flags,
+	a.process, err = apitest.Run(dir, filepath.Join(h.programs, program), append(flags,
 		"--node-name="+node, "--namespace="+systemNamespace, "--pod-name=on-"+node, "--kubeconfig="+kubeconfig, "--http-address="+a.http)...)
 	if err != nil {
 		return nil, err
@@ -117,38 +116,14 @@ func (h *holdfast) plugin(node int, name string) (call, error) {
 func (h *holdfast) traffic(ctx context.Context) (tally, error) {
 	all := tally{}
 	for _, a := range h.all() {
-		if err := a.count(ctx, all); err != nil {
+		err := driver.ForEachRequestCount(ctx, a.http, func(cause, verb, resource string, n int) {
+			all[request{Class: classOf(cause), Verb: verb, Resource: resource}] += n
+		})
+		if err != nil {
 			return nil, fmt.Errorf("metrics of the agent on %s: %w", a.http, err)
 		}
 	}
 	return all, nil
-}
-
-// count adds the requests of the agent's metric holdfast_api_requests_total.
-func (a *agent) count(ctx context.Context, all tally) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.http+"/metrics", nil)
-	if err != nil {
-		return err
-	}
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	lines := bufio.NewScanner(response.Body)
-	for lines.Scan() {
-		labels, ok := strings.CutPrefix(lines.Text(), "holdfast_api_requests_total{")
-		if !ok {
-			continue
-		}
-		var cause, resource, verb string
-		var n float64
-		if _, err := fmt.Sscanf(labels, "cause=%q,resource=%q,verb=%q} %g", &cause, &resource, &verb, &n); err != nil {
-			return fmt.Errorf("%s: %w", lines.Text(), err)
-		}
-		all[request{Class: classOf(cause), Verb: verb, Resource: resource}] += int(n)
-	}
-	return lines.Err()
 }
 
 // classOf returns the class of a cause in the agent's metric.

@@ -9,6 +9,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
 )
 
+// requestBudgets returns how many requests agents and controller may send for each pod in a stage of a quick run, in
+// the background too. Most budgets are less than one request above the usual count, so that a new request of each pod
+// exceeds them. Conflicts between nodes, and the pools' status, make the counts vary.
+func requestBudgets() map[string]float64 {
+	return map[string]float64{
+		amongPlenty: 2.5, amongPlenty + rebuilt: 4.3, amongPlenty + deleted: 3.4, amongPlenty + again: 1.8, amongPlenty + again + deleted: 2.9,
+		asManyAsPods: 4.8, asManyAsPods + rebuilt: 4.8, asManyAsPods + deleted: 5.2,
+		atFirst: 5.9, samePods: 0.9, onItsNode: 3.9, onItsNode + deleted: 0.9, toTheNext: 6.9, toTheNext + deleted: 0.9, halvedSet: 16,
+	}
+}
+
 // wrongs returns the failed checks of a Holdfast stage. No check depends on the speed of the host.
 func (s *stage) wrongs() []string {
 	var wrong []string
@@ -25,6 +36,10 @@ func (s *stage) wrongs() []string {
 	// A stage that only deletes pods or recreates sandboxes may send no request at all.
 	quiet := strings.HasSuffix(s.Name, deleted) || s.Name == samePods
 	expect(s.Audited > 0 || quiet, "the API server saw no request: nothing can be told")
+	if budget, ok := requestBudgets()[s.Name]; ok {
+		perPod := float64(all.of(waited)+all.of(ahead)+all.of(background)) / float64(s.Pods)
+		expect(perPod <= budget, "%.2f requests for each pod, and the budget is %g", perPod, budget)
+	}
 	switch {
 	case strings.HasSuffix(s.Name, deleted):
 		expect(all.of(waited) == 0, "%d requests while DEL waits", all.of(waited))

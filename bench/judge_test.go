@@ -29,6 +29,8 @@ func TestQuickRunIsJudged(t *testing.T) {
 		{func(s *stage) { s.Name, s.Audited = "plenty"+deleted, 0 }, ""},
 		{func(s *stage) { s.Name, s.Audited = samePods, 0 }, ""},
 		{func(s *stage) { s.Requests = []requests{{request{waited, "patch", "ipblocks"}, 1}} }, "1 changes"},
+		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 7}} }, ""},
+		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 8}} }, "4.00 requests for each pod, and the budget is 3.9"},
 		{func(s *stage) { s.Name, s.Failed = asManyAsPods+rebuilt, 1 }, "1 calls of the plugin failed"},
 		{func(s *stage) {
 			s.Name, s.Requests = "plenty"+again, []requests{{request{waited, "create", "ipblocks"}, 1}}
@@ -70,5 +72,26 @@ func TestQuickRunIsJudged(t *testing.T) {
 	}
 	if (&report{}).judge(nil) == nil {
 		t.Error("a run that measured nothing is right")
+	}
+}
+
+func TestBuildThatIsAQuarterSlowerInMostRoundsFails(t *testing.T) {
+	for _, c := range []struct {
+		times []float64
+		fails bool
+	}{{[]float64{10, 12.4, 30}, false}, {[]float64{5, 12.5, 12.5}, true}, {nil, true}} {
+		r := &report{Systems: []string{holdfastName, previousName}}
+		for round, took := range c.times {
+			r.Stages = append(r.Stages,
+				&stage{Round: round, System: holdfastName, Name: amongPlenty + deleted, Del: []float64{took}},
+				&stage{Round: round, System: previousName, Name: amongPlenty + deleted, Del: []float64{10}})
+		}
+		results, err := testevent.Create(filepath.Join(t.TempDir(), "bench.json"), suite)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := results.Close(r.judgeAgainstPrevious(results)); (err != nil) != c.fails {
+			t.Errorf("%v ms against 10 ms are judged %v", c.times, err)
+		}
 	}
 }

@@ -19,9 +19,8 @@ import (
 
 const (
 	// nodeCount is how many nodes there are.
-	nodeCount = 10
-	// systemNamespace is the namespace in which the measured systems run.
-	systemNamespace = "kube-system"
+	nodeCount       = 10
+	systemNamespace = driver.SystemNamespace
 	ifname          = "eth0"
 	// readyLimit is how long something may take to become ready.
 	readyLimit = time.Minute

@@ -42,6 +42,8 @@ type options struct {
 	// holdfast is the directory of Holdfast's programs, bin the directory of all others, and out the directory
 	// for the figures. json is an optional file for the test results.
 	holdfast, bin, chart, out, json string
+	// previous is the directory of a build that Holdfast's times are judged against, or empty.
+	previous string
 }
 
 // These constants are the extents of a run.
@@ -119,8 +121,9 @@ func flags() []cli.Flag {
 		&cli.BoolFlag{Name: "render", Usage: "measure nothing, and make the tables of the figures in --out"},
 		&cli.StringFlag{Name: "bin", Value: apitest.BinDir(), Usage: "`directory` of the programs under measurement"},
 		&cli.StringFlag{Name: "holdfast", Usage: "`directory` of another build of holdfast-agent, holdfast-controller and holdfast-cni (default: --bin)"},
+		&cli.StringFlag{Name: "previous", Usage: "`directory` of an earlier build, which takes turns with this one: the run fails if the IPAM has become a quarter slower"},
 		&cli.StringFlag{Name: "chart", Value: "charts/holdfast", Usage: "`directory` of the chart, which configures the chain"},
-		&cli.StringFlag{Name: "json", Usage: "`file` for what came of judging a quick run, as go test -json writes it"},
+		&cli.StringFlag{Name: "json", Usage: "`file` for what came of judging a run, as go test -json writes it"},
 		&cli.StringFlag{Name: "out", Value: filepath.Join(filepath.Dir(apitest.BinDir()), "bench"), Usage: "`directory` for the figures as JSON and for the tables"},
 	}
 }
@@ -149,6 +152,12 @@ func parse(c *cli.Context) (options, error) {
 	}
 	if o.holdfast, err = filepath.Abs(cmp.Or(c.String("holdfast"), o.bin)); err != nil {
 		return o, err
+	}
+	if c.IsSet("previous") {
+		if o.previous, err = filepath.Abs(c.String("previous")); err != nil {
+			return o, err
+		}
+		o.systems = append(o.systems, previousName)
 	}
 	if o.extent != wholeExtent {
 		o.lowerDefaults(c)
@@ -220,13 +229,13 @@ func (o *options) validate(arguments int) error {
 		return fmt.Errorf("--idle is %s: want more than 0, like 1m", o.idle)
 	case o.crowded < 1 || o.crowded > maxCrowd:
 		return fmt.Errorf("--crowd is %d: want 1 to %d", o.crowded, maxCrowd)
-	case o.json != "" && !o.quick:
-		return errors.New("--json is what came of judging, and only a --quick run is judged: figures go to --out")
+	case o.json != "" && !o.quick && o.previous == "":
+		return errors.New("--json is what came of judging, and only a run with --quick or --previous is judged: figures go to --out")
 	case !allWithin(o.concurrency, 1, maxPods):
 		return fmt.Errorf("--concurrency is %v: want numbers from 1 to %d, like 1,10,50", o.concurrency, maxPods)
 	}
 	for _, name := range o.systems {
-		if !slices.Contains(names(), name) {
+		if isAdded := name == previousName && o.previous != ""; !isAdded && !slices.Contains(names(), name) {
 			return fmt.Errorf("--systems names %q: there are %s", name, strings.Join(names(), ", "))
 		}
 	}

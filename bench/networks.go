@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
@@ -29,7 +30,7 @@ func (c chainCase) networkName() string {
 }
 
 // createClusterObjects creates the objects from which Holdfast learns the cluster's subnets and its settings.
-func (n *chainNode) createClusterObjects(ctx context.Context, chart renderedChart) error {
+func (n *chainNode) createClusterObjects(ctx context.Context, chart driver.Chart) error {
 	if err := n.lab.install(ctx, []byte(networkDefinition), networksAPI); err != nil {
 		return err
 	}
@@ -42,7 +43,7 @@ func (n *chainNode) createClusterObjects(ctx context.Context, chart renderedChar
 	if err != nil {
 		return fmt.Errorf("create kubeadm's ConfigMap: %w", err)
 	}
-	return n.lab.post(ctx, spiderpoolAPI+"/spidercoordinators", chart.manifest("SpiderCoordinator"))
+	return n.lab.post(ctx, spiderpoolAPI+"/spidercoordinators", chart.Manifest("SpiderCoordinator"))
 }
 
 // createNetworks creates the networks of all cases. Each IPAM has its own parts of the underlay's subnet.
@@ -94,12 +95,12 @@ func (n *chainNode) createHoldfastNetwork(ctx context.Context, r addresses) erro
 	if err != nil {
 		return err
 	}
-	chart, err := renderChart(ctx, n.lab.program("helm"), n.options.chart,
+	chart, err := driver.RenderChart(ctx, n.lab.program("helm"), n.options.chart,
 		"cni.install=true", "cni.type=macvlan", "cni.master="+uplinkName, "cni.defaultIPv4IPPool={"+holdfastName+"}")
 	if err != nil {
 		return err
 	}
-	if n.directConfigs[holdfastName], err = libcni.NetworkConfFromBytes([]byte(chart.file("default-network.conflist"))); err != nil {
+	if n.directConfigs[holdfastName], err = libcni.NetworkConfFromBytes([]byte(chart.File("default-network.conflist"))); err != nil {
 		return fmt.Errorf("the chart's network configuration: %w", err)
 	}
 	return apitest.Await(ctx, readyLimit, "the controller has rendered the network", func(ctx context.Context) error {

@@ -62,7 +62,7 @@ func (n *chainNode) open(ctx context.Context) error {
 		return errors.New("the scenario chain runs only in the namespaces that the command makes for it")
 	}
 	// The type "thick" only adds the daemon's configuration.
-	chart, err := renderChart(ctx, n.lab.program("helm"), n.options.chart, "multus.multusCNI.type=thick")
+	chart, err := driver.RenderChart(ctx, n.lab.program("helm"), n.options.chart, "multus.multusCNI.type=thick")
 	if err != nil {
 		return err
 	}
@@ -203,9 +203,8 @@ func (n *chainNode) start(name string, env []string, program string, args ...str
 const nodeNetworkSocket = runDir + "/holdfast/node-network.sock"
 
 // startHoldfast starts the controller and both containers of the agent's pod, with the chart's settings.
-func (n *chainNode) startHoldfast(ctx context.Context, chart renderedChart) error {
-	err := writeFiles(n.path("holdfast"), map[string]string{"conf.yml": chart.file("conf.yml"), "settings.yml": chart.file("settings.yml")})
-	if err != nil {
+func (n *chainNode) startHoldfast(ctx context.Context, chart driver.Chart) error {
+	if err := chart.WriteSettings(n.path("holdfast")); err != nil {
 		return err
 	}
 	kubeconfig, err := n.lab.kubeconfig("holdfast")
@@ -233,7 +232,7 @@ const overlayNetwork = `{"cniVersion": "0.3.1", "name": "overlay", "plugins": [{
 
 // startMultus starts the containers of the chart's Multus pod: the installer, which writes the runtime's
 // configuration and the thin plugin's kubeconfig, and the thick plugin's daemon.
-func (n *chainNode) startMultus(ctx context.Context, chart renderedChart) error {
+func (n *chainNode) startMultus(ctx context.Context, chart driver.Chart) error {
 	env, err := n.mountServiceAccount()
 	if err != nil {
 		return err
@@ -241,7 +240,7 @@ func (n *chainNode) startMultus(ctx context.Context, chart renderedChart) error 
 	// The daemon's container has the node's files below /hostroot, and other directories of its own.
 	paths := strings.NewReplacer(`"/hostroot"`, `"/"`, "/hostroot/", "/", "/dev/shm", runDir, `"/etc/multus"`, `"`+n.path("daemon")+`"`)
 	err = errors.Join(
-		writeFiles(n.path("daemon"), map[string]string{"daemon.json": paths.Replace(chart.file("daemon.json"))}),
+		writeFiles(n.path("daemon"), map[string]string{"daemon.json": paths.Replace(chart.File("daemon.json"))}),
 		writeFiles(n.path("net.d"), map[string]string{"10-overlay.conflist": overlayNetwork}))
 	if err != nil {
 		return err

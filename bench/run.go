@@ -36,6 +36,8 @@ func Run(ctx context.Context, o options) (err error) {
 	err = errors.Join(err, r.print(os.Stdout, (*table).text))
 	if err == nil && o.quick {
 		err = r.judge(results)
+	} else if err == nil && o.previous != "" {
+		err = r.judgeAgainstPrevious(results)
 	}
 	if err != nil {
 		return fmt.Errorf("%w (logs are in %s)", err, dir)
@@ -103,7 +105,7 @@ func runOne(ctx context.Context, o *options, r *report, t turn, dir string) erro
 
 // playInNewLab starts the system in a lab in dir, and runs one scenario.
 func (b *bench) playInNewLab(ctx context.Context, dir string, clustered bool, play scenario) (err error) {
-	if b.system, err = newSystem(b.name); err != nil {
+	if b.system, err = b.options.newSystem(b.name); err != nil {
 		return err
 	}
 	if b.lab, err = newLab(b.options, dir, slices.Max(b.options.concurrency)); err != nil {
@@ -116,7 +118,7 @@ func (b *bench) playInNewLab(ctx context.Context, dir string, clustered bool, pl
 		err = b.system.open(ctx, b.lab)
 	}
 	if err == nil {
-		err = b.settle(ctx, settleLimit) // The system's startup is not measured.
+		err = b.settle(ctx, quiet) // The system's startup is not measured.
 	}
 	if err == nil {
 		err = play(ctx, b)

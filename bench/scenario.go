@@ -48,7 +48,7 @@ func (o *options) chosen(t turn) []string {
 	}
 	var all []string
 	for _, name := range o.scenarios {
-		due := t.round == 1 || once(t.system, name, o.extent) == ""
+		due := t.round == 1 || once(t.system, name) == ""
 		if name != wholeChain && lacks(t.system, name) == "" && due {
 			all = append(all, name)
 		}
@@ -92,6 +92,7 @@ const (
 	samePods     = "StatefulSet, sandboxes anew"
 	onItsNode    = "StatefulSet, on its node"
 	toTheNext    = "StatefulSet, to the next node"
+	halvedSet    = "StatefulSet, half of it until free"
 )
 
 // idle measures a system while no pod starts or ends.
@@ -301,7 +302,7 @@ func (b *bench) statefulSet(ctx context.Context, concurrency int) error {
 	if err := b.replace(ctx, toTheNext, concurrency, pods, 1); err != nil {
 		return err
 	}
-	return b.scaleDown(ctx, "StatefulSet, half of it until free", concurrency, pods)
+	return b.scaleDown(ctx, halvedSet, concurrency, pods)
 }
 
 // renew gives each pod a new sandbox, as a runtime does when a sandbox has died. The pod keeps its UID.

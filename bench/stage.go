@@ -166,7 +166,7 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 		err = do(ctx, s)
 	}
 	if err == nil {
-		err = b.settle(ctx, settleLimit)
+		err = b.settle(ctx, s.quietTime())
 	}
 	var after meters
 	if err == nil {
@@ -236,12 +236,21 @@ const (
 	settleLimit = 20 * time.Second
 )
 
-// settle waits until the system has finished a stage's background work, at most for limit.
-func (b *bench) settle(ctx context.Context, limit time.Duration) error {
+// quietTime is longer for a stage that ends pods of Holdfast, because the controller looks at a deleted endpoint
+// three seconds later.
+func (s *stage) quietTime() time.Duration {
+	if endsPods := len(s.Del) > 0; endsPods && isHoldfast(s.System) {
+		return 4 * quiet
+	}
+	return quiet
+}
+
+// settle waits until the system has finished a stage's background work, which shows in a quiet time.
+func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
 	if b.lab.Cluster == nil {
 		return nil
 	}
-	_, err := driver.Settle(ctx, limit, quiet, hardly, func(ctx context.Context) (n int, err error) {
+	_, err := driver.Settle(ctx, settleLimit, quiet, hardly, func(ctx context.Context) (n int, err error) {
 		made, err := b.system.traffic(ctx)
 		for r, count := range made {
 			if !strings.HasPrefix(r.Resource, "leases") {

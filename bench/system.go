@@ -32,6 +32,8 @@ const (
 	hostLocalName   = "host-local"
 	whereaboutsName = "whereabouts"
 	slicesName      = "whereabouts-slices"
+	// previousName is another build of Holdfast. The flag --previous adds it to the systems.
+	previousName = "previous"
 )
 
 func names() []string {
@@ -39,10 +41,12 @@ func names() []string {
 }
 
 // newSystem returns the system of that name.
-func newSystem(name string) (system, error) {
+func (o *options) newSystem(name string) (system, error) {
 	switch name {
 	case holdfastName:
-		return &holdfast{}, nil
+		return &holdfast{programs: o.holdfast}, nil
+	case previousName:
+		return &holdfast{programs: o.previous}, nil
 	case hostLocalName:
 		return &hostLocal{}, nil
 	case whereaboutsName:
@@ -56,7 +60,7 @@ func newSystem(name string) (system, error) {
 // programsOf lists the programs of a system.
 func programsOf(name string) []string {
 	switch name {
-	case holdfastName:
+	case holdfastName, previousName:
 		return []string{"holdfast-agent", "holdfast-cni", "holdfast-controller"}
 	case hostLocalName:
 		return []string{"host-local"}
@@ -69,6 +73,8 @@ func lacks(name, scenario string) string {
 	switch {
 	case scenario == wholeChain && name == slicesName:
 		return "the scenario has one node, whose pods would share one slice and its lock"
+	case scenario == wholeChain && name == previousName:
+		return "the scenario has one node, and so one agent"
 	case scenario == unasked && name == hostLocalName:
 		return "nothing of it runs while no pod starts"
 	case scenario == unasked && name == whereaboutsName:
@@ -79,7 +85,7 @@ func lacks(name, scenario string) string {
 		return "its addresses are those of one node, and belong to no pod by name"
 	case scenario == ofSizes && name == slicesName:
 		return "the size of a slice is the same for all, and more than a /28"
-	case scenario == inCrowd && name != holdfastName:
+	case scenario == inCrowd && !isHoldfast(name):
 		return "it has no pools that wait for pods: a range is written where it is used"
 	}
 	return ""
@@ -87,13 +93,11 @@ func lacks(name, scenario string) string {
 
 // once returns why one round of a scenario is enough for a system, or an empty string. The report prints the
 // reason.
-func once(name, scenario, extent string) string {
+func once(name, scenario string) string {
 	switch {
-	case extent != wholeExtent && isWhereabouts(name):
-		return "it takes longest, and this run is short"
 	case scenario == unasked:
 		return "it is compared with nothing"
-	case scenario == withIdentity && name == holdfastName:
+	case scenario == withIdentity && isHoldfast(name):
 		return "it alone keeps their addresses, so what a pod costs is the question, and each round costs the same"
 	case scenario == withIdentity:
 		return "to it these pods are like any others"
@@ -109,11 +113,12 @@ func once(name, scenario, extent string) string {
 // one where pods are replaced while calls are timed, because writing these objects loads the same cores.
 func needsCluster(name, scenario string) bool { return name != hostLocalName || scenario == inScarcity }
 
+func isHoldfast(name string) bool    { return name == holdfastName || name == previousName }
 func isWhereabouts(name string) bool { return name == whereaboutsName || name == slicesName }
 
 // warms reports whether the system runs the stage "again". Holdfast does, because its nodes keep leases from
 // earlier pods, and host-local is its baseline. For the other systems, a second start equals the first.
-func warms(name string) bool { return name == holdfastName || name == hostLocalName }
+func warms(name string) bool { return !isWhereabouts(name) }
 
 // call holds a plugin's binary, its additional environment and its network configuration. The CNI
 // specification defines the other inputs.

@@ -337,7 +337,7 @@ func (r *report) lacking() table {
 		for _, system := range r.Systems {
 			if why := lacks(system, scenario); why != "" {
 				t.add(t.under(scenario), system, "not measured: "+why)
-			} else if why = once(system, scenario, r.Extent); why != "" && r.Rounds > 1 {
+			} else if why = once(system, scenario); why != "" && r.Rounds > 1 {
 				t.add(t.under(scenario), system, "first round only: "+why)
 			}
 		}

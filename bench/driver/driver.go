@@ -1,4 +1,4 @@
-// Package driver is shared by both benchmarks. It writes the objects that the
+// Package driver is shared by the benchmarks. It writes the objects that the
 // programs of a real cluster write, knows which pod has which address, and waits
 // until a system is idle.
 package driver

@@ -17,8 +17,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// Namespace is the namespace of all pods.
-const Namespace = "default"
+const (
+	// Namespace is the namespace of all pods.
+	Namespace = "default"
+	// SystemNamespace is the namespace in which the measured systems run.
+	SystemNamespace = "kube-system"
+)
 
 // Cluster writes the objects that kubelets, controllers and users write in a real
 // cluster. A nil Cluster has no pods: it writes none, and every pod has a new UID.

@@ -83,6 +83,7 @@ func soakParts(seed uint32) []part {
 		makes("race", "race", "LONG=yes"),
 		makes("shuffle", "shuffle", "RUNS=2"),
 		makes("counts", "counts"),
+		makes("regression", "regression"),
 		makes("sim", "sim", "SEEDS=1000", from),
 		makes("model", "model"),
 		makes("fuzz", "fuzz", "TIME=20s"),
