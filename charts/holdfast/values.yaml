@@ -205,7 +205,7 @@ spiderpoolController:
   debug:
     # The controller's log level: debug, info, warn or error.
     logLevel: info
-  # CPU and memory of the controller.
+  # CPU and memory of the controller. Raise the memory above 100,000 pods.
   resources:
     requests:
       cpu: 20m

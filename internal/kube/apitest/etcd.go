@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 )
 
 // registry is the prefix of all keys of an API server.
@@ -21,12 +23,18 @@ type stored struct {
 	Revision   int64 `json:"mod_revision,string"`
 }
 
-// etcdRequest has the fields of the calls range, put and deleterange.
+// etcdRequest has the fields of the calls range, put, deleterange and txn.
 type etcdRequest struct {
-	Key      []byte `json:"key"`
-	End      []byte `json:"range_end,omitempty"`
-	Value    []byte `json:"value,omitempty"`
-	KeysOnly bool   `json:"keys_only,omitempty"`
+	Key      []byte          `json:"key,omitempty"`
+	End      []byte          `json:"range_end,omitempty"`
+	Value    []byte          `json:"value,omitempty"`
+	KeysOnly bool            `json:"keys_only,omitempty"`
+	Success  []etcdOperation `json:"success,omitempty"`
+}
+
+// etcdOperation is a part of a transaction.
+type etcdOperation struct {
+	Put etcdRequest `json:"request_put"`
 }
 
 type etcdAnswer struct {
@@ -56,6 +64,24 @@ func (e etcdGateway) write(ctx context.Context, key string, value []byte) (int64
 	}
 	answer, err := e.call(ctx, method, etcdRequest{Key: []byte(key), Value: value})
 	return answer.Header.Revision, err
+}
+
+// maxOperations is etcd's default limit for one transaction.
+const maxOperations = 128
+
+// Store writes objects straight into etcd, which takes a fraction of the time of as many requests. The keys are
+// those below /registry, such as pods/default/web-0, and the values are JSON. Nothing checks or completes them.
+func (s *Server) Store(ctx context.Context, objects map[string][]byte) error {
+	for keys := range slices.Chunk(slices.Sorted(maps.Keys(objects)), maxOperations) {
+		var transaction etcdRequest
+		for _, key := range keys {
+			transaction.Success = append(transaction.Success, etcdOperation{etcdRequest{Key: []byte(registry + key), Value: objects[key]}})
+		}
+		if _, err := s.gateway.call(ctx, "txn", transaction); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e etcdGateway) call(ctx context.Context, method string, r etcdRequest) (answer etcdAnswer, err error) {

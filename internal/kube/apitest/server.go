@@ -102,6 +102,8 @@ type Server struct {
 type Options struct {
 	// Arguments are passed to kube-apiserver after those it always gets.
 	Arguments []string
+	// Environment has further variables for kube-apiserver, such as GOMEMLIMIT=8GiB.
+	Environment []string
 }
 
 // Open is [Start] for programs that are no tests: the files go to dir, which
@@ -183,7 +185,7 @@ func (s *Server) Close() {
 
 // start starts both processes on ports that were free just now.
 func (s *Server) start(ctx context.Context) error {
-	ports, err := freePorts(3)
+	ports, err := FreePorts(3)
 	if err != nil {
 		return err
 	}
@@ -237,7 +239,7 @@ func (s *Server) startEtcd() (err error) {
 // startAPI starts kube-apiserver. It lives for seconds and may use memory instead of time for
 // the garbage collector.
 func (s *Server) startAPI() (err error) {
-	s.api, err = run([]string{"GOGC=400"}, s.dir, filepath.Join(BinDir(), "kube-apiserver"), s.arguments...)
+	s.api, err = run(append([]string{"GOGC=400"}, s.options.Environment...), s.dir, filepath.Join(BinDir(), "kube-apiserver"), s.arguments...)
 	return err
 }
 
@@ -275,11 +277,11 @@ func credentials(dir string) (token string, err error) {
 	return token, nil
 }
 
-// freePorts returns ports of the loopback interface that were free just now.
+// FreePorts returns ports of the loopback interface that were free just now.
 // They lie below those that Linux gives to outgoing connections
 // (net.ipv4.ip_local_port_range), so that none of these takes the port of a
 // server that was killed and starts again.
-func freePorts(n int) ([]string, error) {
+func FreePorts(n int) ([]string, error) {
 	const first, end, tries = 20000, 30000, 100
 	var ports []string
 	var err error
