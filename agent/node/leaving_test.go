@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -29,5 +30,6 @@ func TestEndpointOfAPodThatIsBeingDeletedGoesWithItsDel(t *testing.T) {
 	}
 	l.hasEndpoint(t, pod, addr)
 	l.stop(t, pod)
+	l.clock.pass(100 * time.Millisecond) // The agent waits a moment for further pods that leave.
 	l.hasNoEndpoint(t, pod.Name)
 }

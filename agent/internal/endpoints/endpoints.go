@@ -137,7 +137,8 @@ func (w *Writer) expectsFurtherAdd(key string) bool {
 
 // EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. A stateless pod
 // that is being deleted is enqueued by its last CNI DEL, and is part of a burst as a starting pod is. One that gets
-// another sandbox is enqueued after half of the cool-down: it usually has its addresses again by then, and otherwise no other pod has them yet.
+// another sandbox is enqueued after half of the cool-down: it usually has its addresses again by then, and otherwise
+// no other pod has them yet.
 func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
