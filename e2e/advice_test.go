@@ -72,7 +72,7 @@ func (s *scenario) mistakes(node string) []mistake {
 	split := func(name, subnet string) string {
 		return s.poolWith(name, v2beta1.IPPoolSpec{Subnet: subnet, NodeName: []string{node}, PerNode: &v2beta1.PerNode{PrefixLength: 31, GatewayIndex: new(int32(0))}})
 	}
-	fewParts, fullPart := split("few-parts", "10.79.1.0/30"), split("full-part", "10.79.2.0/24")
+	fewParts, fullPart := split("few-parts", "10.78.181.0/30"), split("full-part", "10.78.182.0/24")
 	s.bare("part-filler", template("holder", fullPart, boundTo(node)))
 	s.ready("holder", 3)
 	s.reserve("10.6.181.59")
@@ -95,9 +95,9 @@ func (s *scenario) mistakes(node string) []mistake {
 		}},
 		{"no-part", "has no part for node " + node, pool(fewParts), func([]string) {
 			s.awaitWarning(metav1.NamespaceDefault, "widen the pool's subnet")
-			patch("spiderippool", fewParts, `{"subnet": "10.79.1.0/24"}`)
+			patch("spiderippool", fewParts, `{"subnet": "10.78.181.0/24"}`)
 		}},
-		{"full-part", "this node has only the part 10.79.2.14/31.*name another pool", pool(fullPart), func([]string) { annotate("full-part", pool(good)) }},
+		{"full-part", "this node has only the part 10.78.182.14/31.*name another pool", pool(fullPart), func([]string) { annotate("full-part", pool(good)) }},
 		{"too-long", "which is Holdfast's limit: shorten it", []string{poolAnnotation, `{"ipv4": [` + strings.Repeat(`"a", `, 1024) + `"b"]}`}, func([]string) { annotate("too-long", pool(good)) }},
 		{"taken", "is taken.*holder.*choose another one", static("10.6.181.60"), func([]string) { annotate("taken", static("10.6.181.58")) }},
 		{"outside", `10.6.181.80, which is in no pool.*spec.ips`, static("10.6.181.80"), func([]string) {
