@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"net/netip"
 	"os"
@@ -130,11 +131,17 @@ func TestPluginsStayWithinTheirSystemCalls(t *testing.T) {
 		{"the IPAM without a coordinator", "spiderpool", ipam(""), [2]int{160, 45}},
 		{"the coordinator", "coordinator", func(verb string) (string, []string) { return p.invocation(verb, "eth0", "") }, [2]int{560, 175}},
 	} {
-		for i, verb := range []string{"ADD", "DEL"} {
-			stdin, env := run.invocation(verb)
-			calls, budget := tracePlugin(t, node.Path, run.plugin, stdin, env, nil).calls, run.budgets[i]
-			if t.Logf("%s of %s: %d system calls", verb, run.what, calls); calls > budget || calls < budget/2 {
-				t.Errorf("%s of %s has a budget of %d, and has to need at least half of it", verb, run.what, budget)
+		// On a busy host, a plugin polls for the carrier. So the least of several runs counts.
+		verbs, least := []string{"ADD", "DEL"}, [2]int{math.MaxInt, math.MaxInt}
+		for range 8 {
+			for i, verb := range verbs {
+				stdin, env := run.invocation(verb)
+				least[i] = min(least[i], tracePlugin(t, node.Path, run.plugin, stdin, env, nil).calls)
+			}
+		}
+		for i, budget := range run.budgets {
+			if t.Logf("%s of %s: %d system calls", verbs[i], run.what, least[i]); least[i] > budget || least[i] < budget/2 {
+				t.Errorf("%s of %s has a budget of %d, and has to need at least half of it", verbs[i], run.what, budget)
 			}
 		}
 	}
