@@ -20,7 +20,7 @@ func (s *Surveyor) FindHoldersInSubnet(ctx context.Context, subnet *v2beta1.Spid
 	if err != nil {
 		return nil, fmt.Errorf("subnet %s: %w", subnet.Name, err)
 	}
-	survey, err := s.surveyNewerThan(ctx, seen)
+	survey, err := s.listings.newerThan(ctx, seen, s.runSurvey)
 	if err != nil {
 		return nil, fmt.Errorf("survey the addresses in use: %w", err)
 	}

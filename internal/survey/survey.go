@@ -1,9 +1,7 @@
 package survey
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -16,27 +14,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
-
-// After a survey, the Surveyor pauses for [pausePerSurveyDuration] times the survey's duration. Otherwise,
-// pools created one after another in a large cluster would flood the API server with list requests.
-// [maxPauseBetweenSurveys] caps the pause after a survey that a slow API server has delayed.
-const (
-	pausePerSurveyDuration = 4
-	maxPauseBetweenSurveys = time.Minute
-)
-
-// controllerPatience is how long the controller's workers wait for a listing of pods that is not their own.
-const controllerPatience = 5 * time.Second
-
-// ErrBusy means that the listing of pods which a survey needs will take a while. The caller does other work, and asks again.
-var ErrBusy = errors.New("the survey waits for a listing of the cluster's pods")
 
 // Surveyor finds and pins the addresses that pods already use, before a pool's first use. One survey of the
 // cluster's pods serves all pools that exist when the survey begins.
@@ -46,18 +29,9 @@ type Surveyor struct {
 	// pinUnleasedOnly is set if the Surveyor pins only addresses that no node leases.
 	pinUnleasedOnly bool
 
-	// semaphore lets only one call run a survey at a time.
-	semaphore chan struct{}
-	// patience is how long after a call took the semaphore the others get [ErrBusy]. It also limits the pause
-	// that a call sleeps through.
-	patience time.Duration
+	listings *listings
 
-	mu         sync.Mutex
-	lastSurvey *AddressUsageSnapshot
-	// nextSurveyTime is the earliest time at which the next survey may start.
-	nextSurveyTime time.Time
-	// busySince is when the call that has the semaphore took it, or zero.
-	busySince time.Time
+	mu sync.Mutex
 	// results holds the result for each surveyed pool, by pool name.
 	results map[string]surveyedPoolSummary
 	// expected holds spec.ips of the automatic pools that need no survey of their own, by pool name.
@@ -76,7 +50,7 @@ type surveyedPoolSummary struct {
 // addresses when a pod ends.
 func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 	return &Surveyor{
-		cluster: c, rules: rules, semaphore: make(chan struct{}, 1), patience: controllerPatience,
+		cluster: c, rules: rules, listings: &listings{semaphore: make(chan struct{}, 1), patience: controllerPatience},
 		results: map[string]surveyedPoolSummary{}, expected: map[string]v2beta1.Ranges{},
 	}
 }
@@ -86,7 +60,7 @@ func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 // first. If other pods have obtained any of them since, the controller's next survey pins them.
 func NewOnNode(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 	s := New(c, rules)
-	s.pinUnleasedOnly, s.patience = true, time.Hour // An ADD has nothing else to do, and its own deadline.
+	s.pinUnleasedOnly, s.listings.patience = true, time.Hour // An ADD has nothing else to do, and its own deadline.
 	return s
 }
 
@@ -155,7 +129,7 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 		s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(nil)}
 		return nil
 	}
-	survey, err := s.surveyNewerThan(ctx, seen)
+	survey, err := s.listings.newerThan(ctx, seen, s.runSurvey)
 	if err != nil {
 		return fmt.Errorf("survey the addresses in use: %w", err)
 	}
@@ -174,69 +148,14 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 		addAwaitedAddresses(holders, requests)
 		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAllUsedAddresses(ctx, s.cluster)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if err != nil {
-		s.lastSurvey = nil // The retry takes a new survey, in which the cause may be gone.
+		s.listings.forget() // The retry takes a new survey, in which the cause may be gone.
 		return fmt.Errorf("pin the addresses in use of pool %s: %w", pool.Name, err)
 	}
-	s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
-	return nil
-}
-
-// surveyNewerThan returns a survey that began after seen, and runs a new survey if the last one is older.
-// Concurrent callers wait for a running survey, and start another if it began too early for them.
-func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*AddressUsageSnapshot, error) {
-	release, err := s.takeTurn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	s.mu.Lock()
-	if s.lastSurvey != nil && !s.lastSurvey.startTime.After(seen) {
-		s.lastSurvey = nil // Otherwise two surveys would be in memory.
-	}
-	last, next := s.lastSurvey, s.nextSurveyTime
-	s.mu.Unlock()
-	if last != nil {
-		return last, nil
-	}
-	if time.Until(next) > s.patience {
-		return nil, ErrBusy
-	}
-	if !clock.Sleep(ctx, time.Until(next), nil) {
-		return nil, ctx.Err()
-	}
-	taken, err := s.runSurvey(ctx)
-	if err != nil {
-		return nil, err
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastSurvey, s.nextSurveyTime = taken, time.Now().Add(min(pausePerSurveyDuration*time.Since(taken.startTime), maxPauseBetweenSurveys))
-	return taken, nil
-}
-
-// takeTurn waits for the semaphore, unless another call has had it for too long.
-func (s *Surveyor) takeTurn(ctx context.Context) (release func(), err error) {
-	setBusySince := func(t time.Time) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.busySince = t
-	}
-	s.mu.Lock()
-	tooLong := time.NewTimer(time.Until(cmp.Or(s.busySince, time.Now()).Add(s.patience)))
-	s.mu.Unlock()
-	defer tooLong.Stop()
-	select {
-	case s.semaphore <- struct{}{}:
-	case <-tooLong.C:
-		return nil, ErrBusy
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	setBusySince(time.Now())
-	return func() { setBusySince(time.Time{}); <-s.semaphore }, nil
+	s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
+	return nil
 }
 
 // runSurvey lists all pods and endpoints, and builds a survey from them.

@@ -122,7 +122,7 @@ func (r *reconciler) watchWorkloads(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	wg.Go(func() { w.run(watching, func() { r.enqueue(demandDelay, r.knownSubnets()...) }) })
+	wg.Go(func() { w.run(watching, func() { r.enqueueDemand(r.knownSubnets()...) }) })
 	r.awaitNeed(ctx, false)
 }
 
@@ -140,7 +140,8 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	result, err := r.syncer.Sync(ctx, state, asked)
 	if errors.Is(err, survey.ErrBusy) {
 		r.lastDemand.LoadOrStore(name, asked)
-		return true, nil
+		r.Surveyor.WhenReady(func() { r.queue.Add(name) })
+		return false, nil
 	}
 	if err == nil || len(result.Changes) > 0 {
 		r.report(&state, &result)

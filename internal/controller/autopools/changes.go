@@ -27,43 +27,51 @@ const (
 	usageDelay = time.Second
 )
 
-func (r *reconciler) enqueue(delay time.Duration, subnets ...string) {
+// enqueueDemand queues subnets for a change that pods may be waiting for.
+func (r *reconciler) enqueueDemand(subnets ...string) {
 	for _, name := range subnets {
-		if delay == demandDelay {
-			r.lastDemand.Store(name, time.Now())
-		}
-		r.queue.AddAfter(name, delay)
+		r.lastDemand.Store(name, time.Now())
+		r.queue.AddAfter(name, demandDelay)
 	}
 }
 
-// enqueueOverlapping queues the subnets in use that overlap a network.
-func (r *reconciler) enqueueOverlapping(delay time.Duration, network netip.Prefix) {
+// enqueueUsage queues subnets for a change in the use of their addresses.
+func (r *reconciler) enqueueUsage(subnets ...string) {
+	for _, name := range subnets {
+		r.queue.AddAfter(name, usageDelay)
+	}
+}
+
+// subnetsOverlapping returns the subnets in use that overlap a network.
+func (r *reconciler) subnetsOverlapping(network netip.Prefix) (names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, networks := range r.networks {
 		if slices.ContainsFunc(networks, network.Overlaps) {
-			r.enqueue(delay, name)
+			names = append(names, name)
 		}
 	}
+	return names
 }
 
-func (r *reconciler) enqueueAll() { r.enqueue(usageDelay, r.knownSubnets()...) }
+func (r *reconciler) enqueueAll() { r.enqueueUsage(r.knownSubnets()...) }
 
+// addEventHandlers queues every subnet, and from then on the subnets that a change concerns.
 func (r *reconciler) addEventHandlers() error {
 	c := r.Caches
 	return errors.Join(
 		c.Subnets.On(func(_, is *v2beta1.SpiderSubnet) { r.subnetChanged(is.Name) }, r.subnetDeleted),
 		c.Pools.On(r.poolUpdated, r.poolChanged),
-		c.Blocks.On(func(_, is *ipblock.Object) { r.blockChanged(is) }, r.blockChanged),
-		c.Endpoints.On(func(was, is *holder.Endpoint) { r.endpointChanged(was); r.endpointChanged(is) }, r.endpointChanged),
-		c.ReservedIPs.On(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAll() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAll() }),
-		c.Nodes.On(r.nodeChanged, func(*corev1.Node) { r.enqueueAll() }),
+		c.Blocks.OnChange(func(_, is *ipblock.Object) { r.blockChanged(is) }, r.blockChanged),
+		c.Endpoints.OnChange(func(was, is *holder.Endpoint) { r.endpointChanged(was); r.endpointChanged(is) }, r.endpointChanged),
+		c.ReservedIPs.OnChange(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAll() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAll() }),
+		c.Nodes.OnChange(r.nodeChanged, func(*corev1.Node) { r.enqueueAll() }),
 	)
 }
 
 // subnetChanged queues a subnet, and lets Run check whether workloads have to be watched.
 func (r *reconciler) subnetChanged(name string) {
-	r.enqueue(demandDelay, name)
+	r.enqueueDemand(name)
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -94,11 +102,13 @@ func (r *reconciler) poolChanged(pool *v2beta1.SpiderIPPool) {
 	if application.IsAutomatic(pool) {
 		r.subnetChanged(pool.Labels[application.LabelSubnet])
 	} else if network, err := pool.Spec.Prefix(); err == nil {
-		r.enqueueOverlapping(demandDelay, network)
+		r.enqueueDemand(r.subnetsOverlapping(network)...)
 	}
 }
 
-func (r *reconciler) blockChanged(b *ipblock.Object) { r.enqueueOverlapping(usageDelay, prefixOf(b)) }
+func (r *reconciler) blockChanged(b *ipblock.Object) {
+	r.enqueueUsage(r.subnetsOverlapping(prefixOf(b))...)
+}
 
 func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 	if e == nil {
@@ -106,12 +116,12 @@ func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 	}
 	if cluster.AwaitsFirstPod(&e.Record) {
 		for _, a := range e.Record.Addresses {
-			r.enqueueOverlapping(demandDelay, lease.BlockOf(a.Addr))
+			r.enqueueDemand(r.subnetsOverlapping(lease.BlockOf(a.Addr))...)
 		}
 	}
 	for _, name := range e.Pools() {
 		if pool, ok := r.Caches.Pools.Get(name); ok && application.IsAutomatic(pool) {
-			r.enqueue(usageDelay, pool.Labels[application.LabelSubnet])
+			r.enqueueUsage(pool.Labels[application.LabelSubnet])
 		}
 	}
 }
@@ -125,9 +135,9 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 	errs := []error{w.namespaces.On(r.namespaceChanged, func(*corev1.Namespace) {}), w.restored.On(
 		func(was, is *subnetplan.RestoredPod) {
-			r.enqueue(demandDelay, append(was.Subnets(), is.Subnets()...)...)
+			r.enqueueDemand(append(was.Subnets(), is.Subnets()...)...)
 		},
-		func(was *subnetplan.RestoredPod) { r.enqueue(usageDelay, was.Subnets()...) },
+		func(was *subnetplan.RestoredPod) { r.enqueueUsage(was.Subnets()...) },
 	)}
 	for _, informer := range w.byKind {
 		errs = append(errs, informer.On(func(was, is *application.Workload) { r.workloadChanged(w, was, is) }, func(was *application.Workload) {
@@ -135,7 +145,7 @@ func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 				w.rememberDeleted(was, time.Now())
 			}
 			r.reportAnnotationError(was, nil)
-			r.enqueue(demandDelay, slices.Concat(subnetsOf(was), r.subnetsWithPoolsOf(was))...)
+			r.enqueueDemand(slices.Concat(subnetsOf(was), r.subnetsWithPoolsOf(was))...)
 		}))
 	}
 	return errors.Join(errs...)
@@ -144,9 +154,9 @@ func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 func (r *reconciler) workloadChanged(w *workloads, was, is *application.Workload) {
 	r.reportAnnotationError(is, is.Err)
 	if was == nil || !was.NeedsSamePools(is) {
-		r.enqueue(demandDelay, slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
+		r.enqueueDemand(slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
 		for _, member := range w.membersOf(is.ID()) {
-			r.enqueue(demandDelay, subnetsOf(member)...)
+			r.enqueueDemand(subnetsOf(member)...)
 		}
 	}
 }
@@ -166,7 +176,7 @@ func (r *reconciler) namespaceChanged(was, is *corev1.Namespace) {
 	}
 	for _, subnet := range r.Caches.Subnets.All() {
 		if subnet.Spec.NamespaceAffinity != nil {
-			r.enqueue(demandDelay, subnet.Name)
+			r.enqueueDemand(subnet.Name)
 		}
 	}
 }

@@ -199,7 +199,9 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	r.queue.RunWorkers(ctx, concurrentPools, log, r.reconcile)
 }
 
+// addEventHandlers queues every pool and the numbering of nodes, and from then on what a change concerns.
 func (r *reconciler) addEventHandlers() error {
+	r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
 	if err := r.pools.On(r.poolChanged, r.poolDeleted); err != nil {
 		return err
 	}
@@ -209,13 +211,13 @@ func (r *reconciler) addEventHandlers() error {
 	if err := r.reservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted); err != nil {
 		return err
 	}
-	if err := r.Nodes.On(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }); err != nil {
+	if err := r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }); err != nil {
 		return err
 	}
 	if err := r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, func(*v2beta1.SpiderCoordinator) {}); err != nil {
 		return err
 	}
-	if err := r.Endpoints.On(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
+	if err := r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
 		return err
 	}
 	return r.Blocks.On(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
@@ -341,7 +343,8 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
 	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); errors.Is(surveyErr, survey.ErrBusy) {
-		return true, err
+		r.surveyor.WhenReady(func() { r.queue.Add(name) })
+		return false, err
 	} else if surveyErr != nil {
 		return false, errors.Join(err, surveyErr)
 	}

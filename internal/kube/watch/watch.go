@@ -168,8 +168,22 @@ func (i Informer[T]) By(index, key string) []T {
 // gone receives the last known state of a deleted object. The calls are serialized, and end when the informer
 // stops.
 func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
-	_, err := i.AddTypedEventHandler(cache.TypedResourceEventHandlerFuncs[T]{
-		AddFunc:    func(is T) { i.callHandler(is, func() { changed(*new(T), is) }) },
+	return i.addHandlers(true, changed, gone)
+}
+
+// OnChange is [Informer.On] without the calls for the objects that are already cached. It is for a caller that has
+// waited for the cache, and looks at everything once anyway.
+func (i Informer[T]) OnChange(changed func(was, is T), gone func(was T)) error {
+	return i.addHandlers(false, changed, gone)
+}
+
+func (i Informer[T]) addHandlers(wantsCached bool, changed func(was, is T), gone func(was T)) error {
+	_, err := i.AddTypedEventHandler(cache.TypedResourceEventHandlerDetailedFuncs[T]{
+		AddFunc: func(is T, wasCached bool) {
+			if wantsCached || !wasCached {
+				i.callHandler(is, func() { changed(*new(T), is) })
+			}
+		},
 		UpdateFunc: func(was, is T) { i.callHandler(is, func() { changed(was, is) }) },
 		DeleteFunc: func(d cache.DeletedObject[T]) {
 			if d.OptionalObj != *new(T) {
