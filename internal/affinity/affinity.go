@@ -70,6 +70,8 @@ type Inputs struct {
 	// Expired is closed when the time for the pod is over, and may be nil. The work on the pod then ends, and its
 	// plan must not be used.
 	Expired <-chan struct{}
+	// OneNodeIsEnough ends the lists of nodes at the first allowed one, in the explanation of a pod on a wrong node.
+	OneNodeIsEnough bool
 }
 
 // Applies reports whether a pod may get an affinity. The pod must name a pool, a network or a static address,

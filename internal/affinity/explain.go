@@ -64,7 +64,10 @@ func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
 	}
 	e.Reasons, e.Warnings = addedAffinityOf(described).Reasons, append(plan.Warnings, UnknownNodeWarnings(plan.pools, nodes)...)
 	e.Pools, e.Needs = plan.pools, digestTerms(plan.required.toSelectorTerms())
-	e.classifyNodes(nodes, described, own, successor, in.Expired)
+	e.classifyNodes(nodes, described, own, successor, func() bool {
+		hasEnough := in.OneNodeIsEnough && e.WrongNode != "" && e.HasOpenNode()
+		return hasEnough || isClosed(in.Expired)
+	})
 	findsNoNode := !e.HasOpenNode()
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
@@ -90,12 +93,12 @@ func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
 // HasOpenNode reports whether one of the allowed nodes takes new pods.
 func (e *Explanation) HasOpenNode() bool { return len(e.Allowed) > len(e.Cordoned) }
 
-// classifyNodes fills the lists of nodes for a pod. own is that pod without the added affinity.
-func (e *Explanation) classifyNodes(nodes []*corev1.Node, pod, own, successor *corev1.Pod, expired <-chan struct{}) {
+// classifyNodes fills the lists of nodes for a pod, until isDone says so. own is that pod without the added affinity.
+func (e *Explanation) classifyNodes(nodes []*corev1.Node, pod, own, successor *corev1.Pod, isDone func() bool) {
 	asCreated, asWritten, asRecreated := requirementOf(pod), requirementOf(own), requirementOf(successor)
 	for _, node := range nodes {
 		switch {
-		case isClosed(expired):
+		case isDone():
 			return
 		case asCreated(node):
 			if e.Allowed = append(e.Allowed, node.Name); node.Spec.Unschedulable {
@@ -133,10 +136,12 @@ func digestTerms(terms []corev1.NodeSelectorTerm) [sha256.Size]byte {
 // UnknownNodeWarnings has a warning for each pool whose spec.nodeName lists a name that no node has.
 func UnknownNodeWarnings(pools []*v2beta1.SpiderIPPool, nodes []*corev1.Node) (warnings []string) {
 	exists := sets.New[string]()
-	for _, node := range nodes {
-		exists.Insert(node.Name)
-	}
 	for _, pool := range pools {
+		if len(pool.Spec.NodeName) > 0 && len(exists) == 0 {
+			for _, node := range nodes {
+				exists.Insert(node.Name)
+			}
+		}
 		if unknown := slices.DeleteFunc(slices.Clone(pool.Spec.NodeName), exists.Has); len(unknown) > 0 {
 			warnings = append(warnings, DescribeUnknownNodes(pool.Name, unknown))
 		}

@@ -90,7 +90,7 @@ func (r *reconciler) explain(ctx context.Context, pod *corev1.Pod) (e affinity.E
 	}
 	computing, cancel := context.WithTimeout(ctx, bounded.WorkTime)
 	defer cancel()
-	in.Expired = computing.Done()
+	in.Expired, in.OneNodeIsEnough = computing.Done(), true
 	if pod.Spec.NodeName != "" { // A pod on a suitable node needs no look at the other nodes.
 		if node, ok := r.Caches.Nodes.Get(pod.Spec.NodeName); !ok || !in.Explain(pod, []*corev1.Node{node}).Blocked {
 			return e, nil
