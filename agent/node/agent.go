@@ -125,7 +125,7 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a.pods = newPodCache(d.Kube, d.NodeName)
 	a.ownNode = newLocalNodeCache(d.Kube, d.NodeName)
 	a.pools = newPoolCache(d.Kinds, a.ownNode.cached)
-	a.surveys = newPoolSurveyWaiter(d.Cluster, a.pools, c.Identities())
+	a.surveys = newPoolSurveyWaiter(d, a.pools, c.Identities())
 	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
 	a.namespaces = newNamespaceCache(d.Metadata)
 	a.coordinators = newCoordinatorCache(d.Kinds)

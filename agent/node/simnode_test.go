@@ -249,7 +249,7 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	a.ownNode = &localNodeCache{client: a.Kube, name: n.name, informer: own.informer()}
 	a.pools = &poolCache{informer: ippools.informer(), reservedIPs: reserved.informer(), node: a.ownNode.cached}
 	a.ipamClaims = newIPAMClaimTracker()
-	a.surveys = newPoolSurveyWaiter(a.Cluster, a.pools, a.config.Identities())
+	a.surveys = newPoolSurveyWaiter(a.Daemon, a.pools, a.config.Identities())
 	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
 	a.namespaces = &namespaceCache{informer: spaces.informer()}
 	a.endpointView = endpoints.NewCachingClient(a.Cluster)

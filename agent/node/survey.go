@@ -11,10 +11,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -26,6 +29,9 @@ const (
 	// there may be no controller, or its version may not support surveys.
 	poolSurveyWaitTimeout  = 4 * time.Second
 	poolSurveyPollInterval = 50 * time.Millisecond
+	// smallClusterPods is how many pods an agent lists beside a controller that leads. In a larger cluster the
+	// controller needs longer than the agents wait, and their listings would overload the API server.
+	smallClusterPods = 5000
 )
 
 // poolSurveyWaiter delays leases from a new pool until the pool is surveyed, that is, until the pods that already
@@ -34,10 +40,16 @@ type poolSurveyWaiter struct {
 	pools    *poolCache
 	cluster  *cluster.Client
 	surveyor *survey.Surveyor
+	// election reads the controllers' Lease.
+	election *kube.Leases
+	// mostPods is [smallClusterPods].
+	mostPods int64
 }
 
-func newPoolSurveyWaiter(c *cluster.Client, p *poolCache, rules identity.AddressKeepingRules) *poolSurveyWaiter {
-	return &poolSurveyWaiter{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
+func newPoolSurveyWaiter(d *daemon.Daemon, p *poolCache, rules identity.AddressKeepingRules) *poolSurveyWaiter {
+	return &poolSurveyWaiter{
+		pools: p, cluster: d.Cluster, surveyor: survey.NewOnNode(d.Cluster, rules), election: d.Kube.Leases(d.Namespace), mostPods: smallClusterPods,
+	}
 }
 
 // isAddressSurveyed reports whether a surveyed pool contains an address.
@@ -79,7 +91,8 @@ func (x *addition) hasAwaitedSurvey(pool *v2beta1.SpiderIPPool) bool {
 }
 
 // waitUntilPoolSurveyed blocks until the pool is surveyed, that is, until the pods that already use its
-// addresses are known. If the controller does not survey the pool in time, this agent does.
+// addresses are known. If the controller does not survey the pool in time, this agent does, unless that is left to
+// the controller.
 func (s *poolSurveyWaiter) waitUntilPoolSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
 	err := wait.PollUntilContextTimeout(ctx, poolSurveyPollInterval, wait.Jitter(poolSurveyWaitTimeout, 1), true, func(context.Context) (bool, error) {
@@ -91,6 +104,9 @@ func (s *poolSurveyWaiter) waitUntilPoolSurveyed(ctx context.Context, pool *v2be
 	})
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if s.isLeftToController(ctx) {
+		return fmt.Errorf("the controller is surveying pool %s, which takes minutes in a large cluster: wait for the pool's condition Surveyed", pool.Name)
 	}
 	// The pool is fetched because the cached copy lacks the allocations of another IPAM.
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
@@ -107,4 +123,17 @@ func (s *poolSurveyWaiter) waitUntilPoolSurveyed(ctx context.Context, pool *v2be
 		}
 	}
 	return s.surveyor.SurveyPool(ctx, stored, seen)
+}
+
+// isLeftToController reports whether the cluster is known to be large, and to have a leading controller.
+func (s *poolSurveyWaiter) isLeftToController(ctx context.Context) bool {
+	first, err := s.cluster.Kube().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
+	if err != nil || first.RemainingItemCount == nil || *first.RemainingItemCount < s.mostPods {
+		return false
+	}
+	l, err := s.election.Get(ctx, restore.ElectionLeaseName, metav1.GetOptions{})
+	if err != nil || l.Spec.HolderIdentity == nil || l.Spec.RenewTime == nil || l.Spec.LeaseDurationSeconds == nil {
+		return false
+	}
+	return *l.Spec.HolderIdentity != "" && time.Since(l.Spec.RenewTime.Time) < time.Duration(*l.Spec.LeaseDurationSeconds)*time.Second
 }
