@@ -79,7 +79,7 @@ func (h *holdfast) start(node, program string, flags ...string) (*agent, error) 
 	// listener.
 	a := &agent{http: fmt.Sprintf("127.%d.%d.%d:5710", 1+rand.IntN(250), rand.IntN(250), 1+len(h.all()))}
 	a.process, err = apitest.Run(dir, filepath.Join(h.programs, program), append(flags,
-		"--node-name="+node, "--namespace="+systemNamespace, "--pod-name=on-"+node, "--kubeconfig="+kubeconfig, "--http-address="+a.http)...)
+		"--node-name="+node, "--namespace="+driver.SystemNamespace, "--pod-name=on-"+node, "--kubeconfig="+kubeconfig, "--http-address="+a.http)...)
 	if err != nil {
 		return nil, err
 	}

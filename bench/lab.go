@@ -19,9 +19,8 @@ import (
 
 const (
 	// nodeCount is how many nodes there are.
-	nodeCount       = 10
-	systemNamespace = driver.SystemNamespace
-	ifname          = "eth0"
+	nodeCount = 10
+	ifname    = "eth0"
 	// readyLimit is how long something may take to become ready.
 	readyLimit = time.Minute
 )
@@ -120,7 +119,7 @@ func (l *lab) program(name string) string { return l.options.program(name) }
 // requests. The user has all permissions, so authorization costs every system the same.
 func (l *lab) kubeconfig(user string) (path string, err error) {
 	path = filepath.Join(l.dir, user+".kubeconfig")
-	return path, apitest.WriteKubeconfig(l.server.Config(), path, systemNamespace,
+	return path, apitest.WriteKubeconfig(l.server.Config(), path, driver.SystemNamespace,
 		rest.ImpersonationConfig{UserName: userPrefix + user, Groups: []string{"system:masters"}})
 }
 

@@ -34,7 +34,7 @@ func (n *chainNode) createClusterObjects(ctx context.Context, chart driver.Chart
 	if err := n.lab.install(ctx, []byte(networkDefinition), networksAPI); err != nil {
 		return err
 	}
-	_, err := n.lab.Kube.CoreV1().ConfigMaps(systemNamespace).Create(ctx, &corev1.ConfigMap{
+	_, err := n.lab.Kube.CoreV1().ConfigMaps(driver.SystemNamespace).Create(ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "kubeadm-config"},
 		Data: map[string]string{
 			"ClusterConfiguration": fmt.Sprintf("networking:\n  podSubnet: %s\n  serviceSubnet: %s\n", overlaySubnet, serviceSubnet),
@@ -89,7 +89,7 @@ func (n *chainNode) createHoldfastNetwork(ctx context.Context, r addresses) erro
 	if err != nil {
 		return err
 	}
-	err = n.lab.post(ctx, spiderpoolAPI+"/namespaces/"+systemNamespace+"/spidermultusconfigs", fmt.Appendf(nil,
+	err = n.lab.post(ctx, spiderpoolAPI+"/namespaces/"+driver.SystemNamespace+"/spidermultusconfigs", fmt.Appendf(nil,
 		"apiVersion: spiderpool.spidernet.io/v2beta1\nkind: SpiderMultusConfig\nmetadata: {name: %s}\n"+
 			"spec: {cniType: macvlan, macvlan: {master: [%s]}}", holdfastName, uplinkName))
 	if err != nil {

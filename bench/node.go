@@ -211,7 +211,7 @@ func (n *chainNode) startHoldfast(ctx context.Context, chart driver.Chart) error
 	if err != nil {
 		return err
 	}
-	env := []string{"KUBECONFIG=" + kubeconfig, "NODE_NAME=" + nodeName(0), "POD_NAMESPACE=" + systemNamespace, "POD_NAME=holdfast"}
+	env := []string{"KUBECONFIG=" + kubeconfig, "NODE_NAME=" + nodeName(0), "POD_NAMESPACE=" + driver.SystemNamespace, "POD_NAME=holdfast"}
 	config := "--config=" + n.path("holdfast", "conf.yml")
 	err = errors.Join(
 		n.start("controller", env, "holdfast-controller", config, "--http-address=", "--history="+n.path("history")),

@@ -40,7 +40,7 @@ func (n *chainNode) createPod(ctx context.Context, p *chainPod) (err error) {
 	}
 	if p.Multus != noMultus {
 		key := map[string]string{ifname: "v1.multus-cni.io/default-network", secondInterface: "k8s.v1.cni.cncf.io/networks"}[p.Interface]
-		object.Annotations = map[string]string{key: systemNamespace + "/" + p.networkName()}
+		object.Annotations = map[string]string{key: driver.SystemNamespace + "/" + p.networkName()}
 	}
 	p.uid, err = n.lab.CreatePod(ctx, object)
 	return err

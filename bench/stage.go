@@ -246,11 +246,11 @@ func (s *stage) quietTime() time.Duration {
 }
 
 // settle waits until the system has finished a stage's background work, which shows in a quiet time.
-func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
+func (b *bench) settle(ctx context.Context, silence time.Duration) error {
 	if b.lab.Cluster == nil {
 		return nil
 	}
-	_, err := driver.Settle(ctx, settleLimit, quiet, hardly, func(ctx context.Context) (n int, err error) {
+	_, err := driver.Settle(ctx, settleLimit, silence, hardly, func(ctx context.Context) (n int, err error) {
 		made, err := b.system.traffic(ctx)
 		for r, count := range made {
 			if !strings.HasPrefix(r.Resource, "leases") {

@@ -9,12 +9,13 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 const (
-	whereaboutsAPI = "/apis/whereabouts.cni.cncf.io/v1alpha1/namespaces/" + systemNamespace
-	networksAPI    = "/apis/k8s.cni.cncf.io/v1/namespaces/" + systemNamespace + "/network-attachment-definitions"
+	whereaboutsAPI = "/apis/whereabouts.cni.cncf.io/v1alpha1/namespaces/" + driver.SystemNamespace
+	networksAPI    = "/apis/k8s.cni.cncf.io/v1/namespaces/" + driver.SystemNamespace + "/network-attachment-definitions"
 	// slicePrefix is the size of a node's slice. Sixteen slices fit into a /16.
 	slicePrefix = "/20"
 )
@@ -100,7 +101,7 @@ func (w *whereabouts) control(ctx context.Context) error {
 		return err
 	}
 	w.controller, err = apitest.Run(w.lab.dir, "/usr/bin/env",
-		"WHEREABOUTS_NAMESPACE="+systemNamespace, w.lab.program("nodeslicecontroller"), "-kubeconfig="+kubeconfig)
+		"WHEREABOUTS_NAMESPACE="+driver.SystemNamespace, w.lab.program("nodeslicecontroller"), "-kubeconfig="+kubeconfig)
 	return err
 }
 

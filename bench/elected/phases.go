@@ -44,9 +44,9 @@ func measure(ctx context.Context, o *options, dir string, pods int) (figures, er
 		{"scale-downs", m.scaleDowns},
 		{"placement", m.replacePods},
 		{"new pools", m.newPools},
+		{"idle", m.idle}, // The pause that the surveys have earned passes meanwhile.
 		{"scale-ups", m.scaleUps},
 		{"webhook", m.reviews},
-		{"idle", m.idle},
 	} {
 		began := time.Now()
 		if err := phase.run(ctx); err != nil {
@@ -54,7 +54,8 @@ func measure(ctx context.Context, o *options, dir string, pods int) (figures, er
 		}
 		fmt.Fprintf(os.Stderr, "%d pods: %s (%.0f s)\n", pods, phase.name, time.Since(began).Seconds())
 	}
-	return m.figures, nil
+	err := m.addMemory("all phases", m.leader)
+	return m.figures, err
 }
 
 // work runs a phase, and waits until the leader is quiet. It records the time that the phase itself took, and what the
@@ -317,5 +318,5 @@ func (m *measurement) idle(ctx context.Context) error {
 	}
 	after, err := m.leader.used(ctx)
 	m.add("idle: processor time in a minute", seconds, (after.cpu-before.cpu)/m.idleTime.Minutes())
-	return errors.Join(err, m.addMemory("all phases", m.leader))
+	return err
 }
