@@ -21,7 +21,7 @@ export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false -trimpath)
 export CGO_ENABLED := 0
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: ## a StatefulSet keeps its addresses on a real cluster, from nothing
 	@cat e2e/demo/intro.txt
@@ -74,7 +74,7 @@ unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min;
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 
 .PHONY: test-programs
-test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus $(BIN)/multus
+test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus $(BIN)/cosign $(BIN)/multus
 	@tools/debian-packages
 
 packages: test-programs ## the tests of every package, also those that install charts, run whole agents, or make network namespaces as root
@@ -162,7 +162,7 @@ demo-test: $(BIN)/gotestsum ## the demo, killed at six points and then run to it
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/demo-test.json -- -vet=off -count 1 -timeout 60m -run Demo ./...
 
 .PHONY: manual
-manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover and uninstall, with a release of the last commit (replaces the kind cluster)
+manual: $(BIN)/gotestsum ## the manual's commands of the tutorial, install, upgrade, takeover and uninstall, with a release of the last commit (replaces the kind cluster)
 	@mkdir -p $(RESULTS)
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/manual.json -- -vet=off -count 1 -timeout 60m -run Manual ./...
 
@@ -205,12 +205,10 @@ regression: build $(LAST_RELEASE)/holdfast-cni $(BIN)/etcd $(BIN)/kube-apiserver
 	@go build -o $(BIN)/bench ./bench
 	$(BIN)/bench --previous $(LAST_RELEASE) --systems holdfast,host-local --scenarios plenty,scarce --extent goals --rounds $(or $(ROUNDS),5) --out $(BUILD)/regression --json $(RESULTS)/regression.json
 
-# The page has each of its two tables between two marks. All others are in bench/tables.md.
+# The page has its table between two marks. All others are in bench/tables.md.
 bench-docs: ## put what `make bench` has found last into docs/performance.md
-	@test -s $(BUILD)/bench/chain.md || { echo "no run is fit for the manual: run make bench EXTENT=manual on an idle machine" >&2; exit 1; }
-	for table in chain ipam; do
-	  sed -i -e "/^<!-- $$table -->$$/,/^<!-- end of $$table -->$$/{//!d}" -e "/^<!-- $$table -->$$/r $(BUILD)/bench/$$table.md" docs/performance.md
-	done
+	@test -s $(BUILD)/bench/manual.md || { echo "no run is fit for the manual: run make bench EXTENT=manual on an idle machine" >&2; exit 1; }
+	sed -i -e '/^<!-- table -->$$/,/^<!-- end of table -->$$/{//!d}' -e '/^<!-- table -->$$/r $(BUILD)/bench/manual.md' docs/performance.md
 	cp $(BUILD)/bench/tables.md bench
 
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, the coordinator's netlink traffic among 10 and 250 pods (needs root), and the lookups of collector, survey and webhook among 64 and 2,560 pods
@@ -268,10 +266,14 @@ image: build ## the product's image, holdfast:dev
 load: ## copy the image into the cluster's nodes
 	@kind/load $(IMAGE)
 
-.PHONY: release
-release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.3.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, ARCH=amd64 for one platform, URL=where files will be downloaded from)
+.PHONY: release vulnerabilities
+release: $(BIN)/helm $(if $(SIGN),$(BIN)/cosign) ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.4.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, SIGN=cosign.key, ARCH=amd64 for one platform, URL=where files will be downloaded from)
 	@go -C tools build -o $(BIN)/release ./release
-	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)'
+	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)' -cosign $(BIN)/cosign -sign '$(SIGN)'
+
+vulnerabilities: ## govulncheck on all programs of a release, Multus and the plugins too (VULNDB=file:///directory for a copy of the database)
+	@go -C tools build -o $(BIN)/release ./release
+	$(BIN)/release -scan '$(or $(VULNDB),https://vuln.go.dev)'
 
 clean: ## remove what was built here, but not the cluster (demo-down does)
 	@rm -rf $(BUILD)/_tmp $(BUILD)/test $(BUILD)/image $(BUILD)/release
@@ -291,6 +293,9 @@ $(BIN)/shellcheck:
 
 $(BIN)/prometheus:
 	@tools/prometheus $(BIN)
+
+$(BIN)/cosign:
+	@tools/cosign $(BIN)
 
 .PHONY: api-server
 api-server: $(BIN)/etcd $(BIN)/kube-apiserver ## the programs that some tests start, see internal/kube/apitest

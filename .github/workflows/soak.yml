@@ -3,6 +3,7 @@ on:
   schedule:
     - cron: '17 1 * * 6'
   workflow_dispatch:
+  workflow_call:
 permissions: {contents: read}
 jobs:
   list:
@@ -23,7 +24,7 @@ jobs:
           parts=$(make soak-parts)
           echo "parts=$parts" >>"$GITHUB_OUTPUT"
   part:
-    needs: list
+    needs: [list]
     name: ${{ matrix.part }}
     strategy:
       fail-fast: false
@@ -40,7 +41,7 @@ jobs:
           go-version: 1.26.x
           check-latest: true
           cache-dependency-path: '**/go.sum'
-      # `make neighbours` takes older versions of Kubernetes and Helm from conda-forge.
+      # Tests take cosign, and older versions of Kubernetes and Helm, from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: ${{ runner.temp }}/micromamba/micromamba

@@ -51,7 +51,8 @@ func materials(version string, programs map[string][]*debug.BuildInfo) *cdx.BOM 
 			BOMRef: ref, Type: cdx.ComponentTypeApplication, Name: name, Version: main.Version, PackageURL: "pkg:golang/" + main.Path + "@" + main.Version,
 		})
 		for _, info := range programs[name] {
-			std := &debug.Module{Path: "std", Version: strings.TrimPrefix(info.GoVersion, "go")}
+			// Scanners know the standard library by this name.
+			std := &debug.Module{Path: "stdlib", Version: strings.TrimPrefix(info.GoVersion, "go")}
 			for _, module := range append([]*debug.Module{std}, info.Deps...) {
 				if module.Replace != nil {
 					module = module.Replace

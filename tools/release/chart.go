@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/holdfast-ipam/holdfast/tools/release/internal/images"
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
@@ -63,20 +64,22 @@ func (r release) repack(chart string) error {
 	return r.write(r.chartFile(), packed)
 }
 
-// nameImages writes the image names of this release into the chart's values.
+// nameImages writes the images of this release into the chart's values. The digest is part of the tag, so that it
+// goes when a user sets another tag.
 func (r release) nameImages(path string) error {
 	values, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	for _, set := range [][2]string{
-		{"image", r.image(ownImage)}, {"multus.image", r.image(multusImage)},
-	} {
-		repository := strings.TrimSuffix(set[1], ":"+r.version)
-		if values, err = setValue(values, set[0]+".repository", repository); err != nil {
+	digests, err := images.Digests(r.file(r.imagesFile()))
+	if err != nil {
+		return err
+	}
+	for _, set := range [][2]string{{"image", ownImage}, {"multus.image", multusImage}} {
+		if values, err = setValue(values, set[0]+".repository", r.repository(set[1])); err != nil {
 			return err
 		}
-		if values, err = setValue(values, set[0]+".tag", r.version); err != nil {
+		if values, err = setValue(values, set[0]+".tag", r.version+"@"+digests[r.image(set[1])]); err != nil {
 			return err
 		}
 	}

@@ -48,7 +48,7 @@ Without a network, ` + "`%[5]s`" + ` has all of this. Unpack it where your regis
 helm install holdfast %[7]s --namespace kube-system --set global.imageRegistryOverride=registry.example
 ` + "```" + `
 
-` + "`kubectl holdfast`" + ` is in the archive for your machine: put its programs on your PATH, or use krew.yaml. ` + "`sha256sum -c --ignore-missing %[8]s`" + ` checks what you have downloaded.
+` + "`kubectl holdfast`" + ` is in the archive for your machine: put its programs on your PATH, or use krew.yaml. ` + "`sha256sum -c --ignore-missing %[8]s`" + ` checks what you have downloaded, and the manual's page on releases has the commands that verify the signatures.
 
 Made with %[9]s of commit %[10]s. ` + "`make release`" + ` makes the same bytes there with that version of Go.
 `

@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 
 	"github.com/google/go-containerregistry/pkg/name"
 
@@ -14,10 +16,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// These constants name the images of a release, without registry and version.
+// These constants name the images and the chart of a release, without registry and version.
 const (
-	ownImage    = "holdfast"
-	multusImage = "holdfast-multus"
+	ownImage        = "holdfast"
+	multusImage     = "holdfast-multus"
+	chartRepository = "charts/holdfast"
 )
 
 // imagesFile returns the name of the archive with both images.
@@ -94,21 +97,47 @@ func (r release) imageOf(name, entrypoint, license, version string, programs map
 	return image, nil
 }
 
-// push pushes images and chart.
+// push pushes images and chart, and signs them if the release has a key. The chart comes last, so that none is
+// published whose images are missing or lack their signatures.
 func (r release) push(ctx context.Context) error {
 	if _, err := images.Push(ctx, r.file(r.imagesFile()), ""); err != nil {
 		return err
 	}
-	registry, err := name.NewRepository(path.Join(r.registry, "charts"))
+	digests, err := images.Digests(r.file(r.imagesFile()))
 	if err != nil {
 		return err
 	}
+	for _, image := range []string{ownImage, multusImage} {
+		if err := r.signPushed(ctx, image, digests[r.image(image)]); err != nil {
+			return err
+		}
+	}
+	digest, err := r.pushChart(ctx)
+	if err != nil {
+		return err
+	}
+	return r.signPushed(ctx, chartRepository, digest)
+}
+
+// pushChart pushes the chart, and returns the digest that Helm has computed.
+func (r release) pushChart(ctx context.Context) (string, error) {
+	repository, err := name.NewRepository(r.repository(chartRepository))
+	if err != nil {
+		return "", err
+	}
 	args := []string{"push", r.file(r.chartFile()), r.charts()}
-	if registry.Scheme() == "http" {
+	if repository.Scheme() == "http" {
 		args = append(args, "--plain-http")
 	}
-	_, err = output(exec.CommandContext(ctx, r.helm, args...))
-	return err
+	said, err := exec.CommandContext(ctx, r.helm, args...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("helm push: %w: %s", err, said)
+	}
+	digest := regexp.MustCompile(`(?m)^Digest: (sha256:[0-9a-f]{64})$`).FindSubmatch(said)
+	if digest == nil {
+		return "", fmt.Errorf("helm push names no digest: %s", said)
+	}
+	return string(digest[1]), nil
 }
 
 // charts returns the registry location at which helm finds the chart.

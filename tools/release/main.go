@@ -33,6 +33,8 @@ type release struct {
 	// out is the folder for the release's files, bin is the folder of the compiled programs, and helm is the
 	// helm binary.
 	out, bin, helm string
+	// key is the private key that signs the release, or [keyless], or empty. cosign is the program that uses it.
+	key, cosign string
 }
 
 func main() {
@@ -44,11 +46,16 @@ func main() {
 	flag.StringVar(&r.arch, "arch", "", "build for Linux on this `architecture` only; empty for all platforms")
 	flag.StringVar(&r.out, "out", "build/release", "`folder` for the release, which is emptied")
 	flag.StringVar(&r.helm, "helm", "build/bin/helm", "`path` of helm")
+	flag.StringVar(&r.key, "sign", "", "`key` of cosign that signs the release, or "+keyless+" for the identity of a workflow; empty for no signatures")
+	flag.StringVar(&r.cosign, "cosign", "build/bin/cosign", "`path` of cosign")
 	checkPublic := flag.Bool("check-public", false, "build nothing, and check that the registry serves the release without a login")
+	database := flag.String("scan", "", "build nothing, and look the programs of a release up in the vulnerability database at this `URL`")
 	flag.Parse()
 	run := r.run
 	if *checkPublic {
 		run = r.checkPublic
+	} else if *database != "" {
+		run = func(ctx context.Context) error { return r.scan(ctx, *database) }
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -76,6 +83,11 @@ func (r release) run(ctx context.Context) error {
 		{"Writing notes and checksums", func(context.Context) error { return r.finish(changes) }},
 	} {
 		if err := timed(ctx, step.title, step.do); err != nil {
+			return err
+		}
+	}
+	if r.key != "" {
+		if err := timed(ctx, "Signing the checksums", r.signChecksums); err != nil {
 			return err
 		}
 	}
@@ -114,6 +126,9 @@ func (r *release) checkSettings() error {
 // prepare checks the settings, empties the output folder, and returns the version's section of the changelog.
 func (r *release) prepare(ctx context.Context) (string, error) {
 	if err := r.checkSettings(); err != nil {
+		return "", err
+	}
+	if err := r.checkSigner(); err != nil {
 		return "", err
 	}
 	log, err := os.ReadFile("CHANGELOG.md")
@@ -156,10 +171,9 @@ func (r *release) fromCommit(ctx context.Context) error {
 	return err
 }
 
-// image returns the name of an image of this release.
-func (r release) image(name string) string {
-	return strings.TrimPrefix(r.registry+"/"+name, "/") + ":" + r.version
-}
+// image returns the name of an image of this release, and repository that name without its tag.
+func (r release) image(name string) string      { return r.repository(name) + ":" + r.version }
+func (r release) repository(name string) string { return strings.TrimPrefix(r.registry+"/"+name, "/") }
 
 // sourceRepository returns the address of the repository that publishes this release. GitHub links a package to
 // the repository that its metadata names.

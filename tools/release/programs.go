@@ -51,37 +51,48 @@ func (r release) program(p platform, name string) string {
 	return filepath.Join(r.bin, p.String(), name)
 }
 
-func (r release) compile(ctx context.Context) error {
+// shipment is the programs that a release takes from one Go module, with the linker's flags for them.
+type shipment struct {
+	folder, flags string
+	packages      []string
+}
+
+// shipments returns all programs of a release.
+func (r release) shipments(ctx context.Context) ([]shipment, error) {
 	pinned, err := pinnedModule(ctx, multus)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	reference, err := pinnedModule(ctx, plugins)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	packages, err := referencePlugins()
+	return []shipment{
+		{".", r.versionFlag(), []string{"./cmd/..."}},
+		{"tools", r.versionFlag(), []string{"./release/push-images"}},
+		{pins, "-X " + multus + "/pkg/multus.version=" + pinned.Version,
+			[]string{multus + "/cmd/multus", multus + "/cmd/multus-daemon", multus + "/cmd/multus-shim", multus + "/cmd/thin_entrypoint"}},
+		{pins, "-X " + plugins + "/pkg/utils/buildversion.BuildVersion=" + reference.Version, packages},
+	}, err
+}
+
+func (r release) versionFlag() string { return "-X main.version=v" + r.version }
+
+func (r release) compile(ctx context.Context) error {
+	shipments, err := r.shipments(ctx)
 	if err != nil {
 		return err
 	}
-	version := "-X main.version=v" + r.version
 	for _, p := range r.nodes() {
-		if err := r.build(ctx, p, ".", version, "./cmd/..."); err != nil {
-			return err
-		}
-		if err := r.build(ctx, p, "tools", version, "./release/push-images"); err != nil {
-			return err
-		}
-		if err := r.build(ctx, p, pins, "-X "+multus+"/pkg/multus.version="+pinned.Version,
-			multus+"/cmd/multus", multus+"/cmd/multus-daemon", multus+"/cmd/multus-shim", multus+"/cmd/thin_entrypoint"); err != nil {
-			return err
-		}
-		if err := r.build(ctx, p, pins, "-X "+plugins+"/pkg/utils/buildversion.BuildVersion="+reference.Version, packages...); err != nil {
-			return err
+		for _, s := range shipments {
+			if err := r.build(ctx, p, s.folder, s.flags, s.packages...); err != nil {
+				return err
+			}
 		}
 	}
 	for _, p := range r.desks()[len(r.nodes()):] {
-		if err := r.build(ctx, p, ".", version, "./cmd/kubectl-holdfast", "./cmd/kubectl_complete-holdfast"); err != nil {
+		if err := r.build(ctx, p, ".", r.versionFlag(), "./cmd/kubectl-holdfast", "./cmd/kubectl_complete-holdfast"); err != nil {
 			return err
 		}
 	}

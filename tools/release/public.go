@@ -27,7 +27,7 @@ func (r release) checkPublic(ctx context.Context) error {
 		return errors.New("-check-public needs the -registry that has the release")
 	}
 	var failures []error
-	for _, repository := range []string{ownImage, multusImage, "charts/holdfast"} {
+	for _, repository := range []string{ownImage, multusImage, chartRepository} {
 		tag, err := name.NewTag(r.image(repository))
 		if err != nil {
 			return err

@@ -19,7 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/images"
 )
@@ -117,8 +119,12 @@ func TestRegistryHasAllThatTheChartNames(t *testing.T) {
 	// Both come from the registry, under the names that the notes give.
 	chart := []string{r.charts() + "/holdfast", "--version", r.version, "--plain-http"}
 	for _, image := range r.rendered(t, chart...) {
-		path, tag, _ := strings.Cut(strings.TrimPrefix(image, server.Listener.Addr().String()+"/"), ":")
-		got, err := server.Client().Get(server.URL + "/v2/" + path + "/manifests/" + tag)
+		tagged, digest, _ := strings.Cut(strings.TrimPrefix(image, server.Listener.Addr().String()+"/"), "@")
+		path, isTagged := strings.CutSuffix(tagged, ":"+r.version)
+		if !isTagged || !strings.HasPrefix(digest, "sha256:") {
+			t.Fatalf("the chart names %s, want the version and a digest", image)
+		}
+		got, err := server.Client().Get(server.URL + "/v2/" + path + "/manifests/" + digest)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,11 +134,23 @@ func TestRegistryHasAllThatTheChartNames(t *testing.T) {
 		}
 	}
 	// A copy in another registry has the names that the chart gives them there.
-	moved := r.rendered(t, append(chart, "--set", "global.imageRegistryOverride=other.example/mirror")...)
-	for _, name := range []string{ownImage, multusImage} {
-		if want := images.Moved(r.image(name), "other.example/mirror"); !slices.Contains(moved, want) {
-			t.Errorf("the chart names %v, and push-images writes %s", moved, want)
+	mirror := server.Listener.Addr().String() + "/mirror"
+	if _, err := images.Push(t.Context(), r.file(r.imagesFile()), mirror); err != nil {
+		t.Fatal(err)
+	}
+	for _, image := range r.rendered(t, append(chart, "--set", "global.imageRegistryOverride="+mirror)...) {
+		reference, err := name.NewDigest(image)
+		if err == nil {
+			_, err = remote.Head(reference)
 		}
+		if err != nil || !strings.HasPrefix(image, mirror+"/") {
+			t.Errorf("the chart names %s, which push-images has not written to %s: %v", image, mirror, err)
+		}
+	}
+	// A tag or digest of the user's replaces the release's digest.
+	got := r.rendered(t, append(chart, "--set", "image.tag=mine,multus.multusCNI.image.digest=sha256:1")...)
+	if want := []string{r.image(multusImage) + "@sha256:1", r.repository(ownImage) + ":mine"}; !slices.Equal(got, want) {
+		t.Errorf("the chart names %v, want %v", got, want)
 	}
 }
 
@@ -156,9 +174,7 @@ func (r release) rendered(t *testing.T, chart ...string) []string {
 
 func TestManifestHasNoJobForWhichOnlyHelmWaits(t *testing.T) {
 	r := small(t)
-	if err := r.chart(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	r.pack(t)
 	manifest := r.read(t, r.manifestFile())
 	if strings.Contains(manifest, "await-agents") || !strings.Contains(manifest, "holdfast-webhook-certificate") {
 		t.Error("the manifest has the job await-agents, or lacks that of the webhook's certificate")
@@ -183,7 +199,7 @@ func TestBillOfMaterialsListsAModuleOnceAndForEachProgram(t *testing.T) {
 	for _, c := range *bom.Components {
 		fmt.Fprintf(&names, "%s %s\n", c.Name, c.Version)
 	}
-	if want := "a v1.2.3\nb v1.2.3\nexample.org/library v1.0.0\nstd 1.26.1\n"; names.String() != want {
+	if want := "a v1.2.3\nb v1.2.3\nexample.org/library v1.0.0\nstdlib 1.26.1\n"; names.String() != want {
 		t.Errorf("the components are\n%s, want\n%s", names.String(), want)
 	}
 	for _, d := range *bom.Dependencies {

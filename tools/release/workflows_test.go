@@ -1,10 +1,14 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"go/version"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,31 +30,71 @@ func readGoDirective(t *testing.T, path string) string {
 	return "go" + module.Go.Version
 }
 
+// workflow is a file in .github/workflows.
+type workflow struct {
+	On   map[string]any
+	Jobs map[string]struct {
+		// Uses is the workflow that the job calls.
+		Uses  string
+		If    string
+		Needs []string
+		Steps []struct {
+			Uses, Run string
+			With      map[string]string
+		}
+	}
+}
+
+// readWorkflows returns all workflows by their paths.
+func readWorkflows(t *testing.T) map[string]workflow {
+	t.Helper()
+	all := map[string]workflow{}
+	paths, _ := filepath.Glob(".github/workflows/*.y*ml")
+	for _, path := range paths {
+		var w workflow
+		content, err := os.ReadFile(path)
+		if err := errors.Join(err, yaml.Unmarshal(content, &w)); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		all["./"+path] = w
+	}
+	if len(all) == 0 {
+		t.Fatal("there are no workflows")
+	}
+	return all
+}
+
+func TestReleaseIsSignedAndWaitsForAllOtherWorkflows(t *testing.T) {
+	t.Chdir("../..")
+	const own = "./.github/workflows/release.yml"
+	others := readWorkflows(t)
+	jobs := others[own].Jobs
+	delete(others, own)
+	for _, name := range jobs["publish"].Needs {
+		if _, isCallable := others[jobs[name].Uses].On["workflow_call"]; isCallable && jobs[name].If == "" {
+			delete(others, jobs[name].Uses)
+		}
+	}
+	if len(others) > 0 || jobs["publish"].If != "" {
+		t.Errorf("a commit is published without %v, or under the condition %q", slices.Sorted(maps.Keys(others)), jobs["publish"].If)
+	}
+	if !strings.Contains(fmt.Sprint(jobs["publish"].Steps), "SIGN="+keyless) {
+		t.Error("the release is not signed")
+	}
+}
+
 // The action setup-go sets GOTOOLCHAIN=local, so Go does not download a newer version that a module asks for.
 func TestWorkflowsSetUpAGoThatEveryModuleAccepts(t *testing.T) {
 	t.Chdir("../..")
 	modules, err := output(exec.CommandContext(t.Context(), "git", "ls-files", "--cached", "--others", "--exclude-standard", "go.mod", "*/go.mod"))
-	workflows, _ := filepath.Glob(".github/workflows/*.y*ml")
-	if err != nil || modules == "" || len(workflows) == 0 {
-		t.Fatalf("found the modules %q and the workflows %q: %v", modules, workflows, err)
+	if err != nil || modules == "" {
+		t.Fatalf("found the modules %q: %v", modules, err)
 	}
-	for _, path := range workflows {
-		var workflow struct {
-			Jobs map[string]struct {
-				Steps []struct {
-					Uses string
-					With map[string]string
-				}
-			}
-		}
-		content, err := os.ReadFile(path)
-		if err == nil {
-			err = yaml.Unmarshal(content, &workflow)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	for path, workflow := range readWorkflows(t) {
 		for name, job := range workflow.Jobs {
+			if job.Uses != "" {
+				continue
+			}
 			installed := "the runner's Go" // This text compares as older than any version.
 			for _, step := range job.Steps {
 				if strings.HasPrefix(step.Uses, "actions/setup-go@") {

@@ -19,7 +19,7 @@ Helm renders the templates of a chart from the last name to the first, so all ot
 {{- $_ := set $.Values.multus.image "repository" (trimPrefix "/" (printf "%s/%s" ($registry | default "") .)) -}}
 {{- end -}}
 {{- with $image.tag }}{{ $_ := set $.Values.multus.image "tag" . }}{{ end -}}
-{{- with $image.digest }}{{ $_ := set $.Values.multus.image "tag" (printf "%s@%s" $.Values.multus.image.tag .) }}{{ end -}}
+{{- with $image.digest }}{{ $_ := set $.Values.multus.image "tag" (printf "%s@%s" (splitList "@" (toString $.Values.multus.image.tag) | first) .) }}{{ end -}}
 {{- with $image.pullPolicy }}{{ $_ := set $.Values.multus.image "pullPolicy" . }}{{ end -}}
 {{- $secrets := .Values.imagePullSecrets | default list -}}
 {{- range list $image ($agent.image | default dict) ($controller.image | default dict) -}}

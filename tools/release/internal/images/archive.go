@@ -26,7 +26,8 @@ const (
 	containerdName = "io.containerd.image.name"
 )
 
-// Write writes images into one archive, an OCI image layout.
+// Write writes images into one archive, an OCI image layout. Each image has a second entry with its digest as its
+// name, because containerd looks for that name if a pod names a digest, and does not make it in an import.
 func Write(w io.Writer, at time.Time, images ...Image) error {
 	var all v1.ImageIndex = empty.Index
 	for _, image := range images {
@@ -38,9 +39,14 @@ func Write(w io.Writer, at time.Time, images ...Image) error {
 		if err != nil {
 			return err
 		}
-		all = mutate.AppendManifests(all, mutate.IndexAddendum{
-			Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{refName: image.Name, containerdName: full}},
-		})
+		digest, err := index.Digest()
+		if err != nil {
+			return err
+		}
+		byDigest := full[:strings.LastIndex(full, ":")] + "@" + digest.String()
+		all = mutate.AppendManifests(all,
+			mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{refName: image.Name, containerdName: full}}},
+			mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{containerdName: byDigest}}})
 	}
 	dir, err := os.MkdirTemp("", "images")
 	if err != nil {
@@ -55,6 +61,34 @@ func Write(w io.Writer, at time.Time, images ...Image) error {
 		return err
 	}
 	return pack.Tar(w, at, files)
+}
+
+// Digests returns the digest of each image in an archive, by its name.
+func Digests(archive string) (map[string]string, error) {
+	file, err := os.Open(archive)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	files := tar.NewReader(file)
+	header, err := files.Next()
+	for err == nil && header.Name != "index.json" {
+		header, err = files.Next()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is not an archive of images: %w", archive, err)
+	}
+	index, err := v1.ParseIndexManifest(files)
+	if err != nil {
+		return nil, fmt.Errorf("the index of %s: %w", archive, err)
+	}
+	digests := map[string]string{}
+	for _, d := range index.Manifests {
+		if image, ok := d.Annotations[refName]; ok {
+			digests[image] = d.Digest.String()
+		}
+	}
+	return digests, nil
 }
 
 // fullName returns the name under which a container runtime keeps an image.

@@ -43,7 +43,10 @@ func Push(ctx context.Context, archive, registry string, options ...name.Option)
 	}
 	var pushed []string
 	for _, d := range manifest.Manifests {
-		image := d.Annotations[refName]
+		image, hasTag := d.Annotations[refName]
+		if !hasTag {
+			continue
+		}
 		if registry != "" {
 			image = Moved(image, registry)
 		}
