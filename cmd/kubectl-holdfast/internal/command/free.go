@@ -74,7 +74,7 @@ func poolUsageOutput(r inventory.PoolUsage) commandOutput {
 		if u.State == inventory.Free {
 			addrs = strings.Join(a.names, ", ")
 		}
-		a.rows = append(a.rows, []string{string(u.State), strconv.FormatInt(u.Count, 10), orNone(u.Node), orNone(addrs)})
+		a.rows = append(a.rows, []string{u.State.Word(), strconv.FormatInt(u.Count, 10), orNone(u.Node), orNone(addrs)})
 	}
 	return a
 }

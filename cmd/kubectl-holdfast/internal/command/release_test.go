@@ -44,11 +44,11 @@ func TestReleaseEndsTheRestOfAnAddressThatAnotherMachineHad(t *testing.T) {
 	addr := a.add(pod)
 	_, err := a.client.Conflict(t.Context(), cni.ConflictRequest{Attachment: attachment(pod), Conflicts: []cni.Conflict{{Address: parsed(t, addr), MAC: "02:00:00:00:00:07"}}})
 	c.must(err)
-	if got := c.ok("show", addr)[1]; !strings.Contains(got, "outside") || !strings.Contains(got, "02:00:00:00:00:07") {
+	if got := c.ok("show", addr)[1]; !strings.Contains(got, "quarantined") || !strings.Contains(got, "02:00:00:00:00:07") {
 		t.Errorf("in conflict: %s", got)
 	}
 	c.ok("release", addr, "--dry-run")
-	if got := c.ok("show", addr)[1]; !strings.Contains(got, "outside") {
+	if got := c.ok("show", addr)[1]; !strings.Contains(got, "quarantined") {
 		t.Errorf("after a dry run: %s", got)
 	}
 	c.ok("release", addr)

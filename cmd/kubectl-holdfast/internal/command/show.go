@@ -237,7 +237,7 @@ func addressListOutput(records *reader.AddressRecords, history *inventory.Addres
 			kept += ", for " + duration.HumanDuration(max(left, 0))
 		}
 		row := []string{
-			h.Address.String(), orNone(strings.Join(h.Pools, ",")), string(h.State), orNone(pod), orNone(h.Interface), orNone(h.Node),
+			h.Address.String(), orNone(strings.Join(h.Pools, ",")), h.State.Word(), orNone(pod), orNone(h.Interface), orNone(h.Node),
 			formatAge(h, now), orNone(kept), orNone(h.Container),
 		}
 		if hasSubnet {

@@ -38,6 +38,17 @@ const (
 	StateUnknown         AddressState = "unknown"  // The records about the address could not be read.
 )
 
+// Word returns the manual's word for the state, which tables show. JSON has the state itself, which scripts match.
+func (s AddressState) Word() string {
+	switch s {
+	case CoolingDown:
+		return "cool-down"
+	case UsedByExternalHost:
+		return "quarantined"
+	}
+	return string(s)
+}
+
 // AddressDescription describes how one address is used, and by which pod, node or external host.
 type AddressDescription struct {
 	Address netip.Addr   `json:"address"`
