@@ -1,9 +1,14 @@
 package charts_test
 
 import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 )
 
 func privilegeClaims(t *testing.T, c *chart) {
@@ -15,6 +20,25 @@ func privilegeClaims(t *testing.T, c *chart) {
 			})
 		}
 		absent(t, privileged, c.render(t), c.render(t, thickMultus))
+	})
+	claim(t, "the values with the least rights remove those that their comments name", func(t *testing.T) {
+		least, usual := c.render(t, "--values="+filepath.Join(c.dir, "least-rights.yaml")), c.render(t)
+		for _, right := range []string{
+			"get virtualmachines", "patch ipamclaims", "delete ipamclaims", "list deployments", "list jobs", "delete spiderippools",
+			"list services", "create endpointslices", "delete pods",
+		} {
+			verb, resource, _ := strings.Cut(right, " ")
+			absent(t, func(r release) []string {
+				return slices.DeleteFunc(r.keys("ClusterRole/"), func(key string) bool {
+					return !slices.ContainsFunc(get[rbacv1.ClusterRole](t, r, key).Rules, func(rule rbacv1.PolicyRule) bool {
+						return slices.Contains(rule.Verbs, verb) && slices.Contains(rule.Resources, resource)
+					})
+				})
+			}, least, usual)
+		}
+		absent(t, func(r release) []string {
+			return slices.DeleteFunc(slices.Collect(maps.Keys(r.webhooks())), func(key string) bool { return key != "mutating/affinity.holdfast.dev" })
+		}, least, usual)
 	})
 	claim(t, "every container drops all capabilities and adds those that it needs", func(t *testing.T) {
 		got := map[string]*corev1.Capabilities{}
