@@ -101,10 +101,8 @@ func TestManualGetsNoTablesOfARunThatSaysLittle(t *testing.T) {
 			if err := r.save(); err != nil {
 				t.Fatal(err)
 			}
-			for _, file := range []string{"chain.md", "ipam.md"} {
-				if _, err := os.Stat(filepath.Join(o.out, file)); (err == nil) != want {
-					t.Errorf("%s: that %s exists is not %t", name, file, want)
-				}
+			if _, err := os.Stat(filepath.Join(o.out, manualFile)); (err == nil) != want {
+				t.Errorf("%s: that %s exists is not %t", name, manualFile, want)
 			}
 			spoil(r)
 		}

@@ -42,7 +42,7 @@ func (r *report) measuredCases() []chainCase {
 	return slices.Compact(cases)
 }
 
-// chainSummary returns the manual's table of the whole chain, with the IPAMs side by side.
+// chainSummary returns the summary of the whole chain, with the IPAMs side by side.
 func (r *report) chainSummary() table {
 	t := table{
 		title: fmt.Sprintf("The whole chain: median of ADD / DEL in ms, rounds: %d", r.Rounds),
@@ -67,11 +67,15 @@ func (r *report) summarizeCase(c chainCase) string {
 	if len(r.batchesOf(c)) == 0 {
 		return "-"
 	}
-	cell := fmt.Sprintf("%.0f / %.0f", quantile(r.chainTimes(c, addVerb), 0.5), quantile(r.chainTimes(c, delVerb), 0.5))
+	return fmt.Sprintf("%.0f / %.0f%s", quantile(r.chainTimes(c, addVerb), 0.5), quantile(r.chainTimes(c, delVerb), 0.5), r.describeFailures(c))
+}
+
+// describeFailures returns the end of a cell, which is empty if no ADD of the case has failed.
+func (r *report) describeFailures(c chainCase) string {
 	if failed, total := r.failedSandboxes(c); failed > 0 {
-		cell += fmt.Sprintf(", %d of %d failed", failed, total)
+		return fmt.Sprintf(", %d of %d failed", failed, total)
 	}
-	return cell
+	return ""
 }
 
 // chainRatio divides the median of a figure in one case by the median of a figure in another case, for each

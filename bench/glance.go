@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// glance returns the manual's table of the IPAM alone, with the main figures of all systems side by side.
+// glance returns the summary of the IPAM alone, with the main figures of all systems side by side.
 func (r *report) glance() table {
 	t := table{
 		title: fmt.Sprintf("The IPAM alone: %d pods on %d nodes, rounds: %d", r.Pods, nodeCount, r.Rounds),

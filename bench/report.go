@@ -121,21 +121,18 @@ const figuresFile = "bench.json"
 // heading begins tables.md, the page with all tables.
 const heading = "# All figures of a run\n\n[How to read them](README.md#how-to-read-the-tables)\n"
 
-// savePages writes all tables to tables.md, and the manual's two tables to chain.md and ipam.md. If the run is
-// not fit for the manual, savePages removes these two files, so that `make bench-docs` refuses the run.
+// savePages writes all tables to tables.md, and the manual's table to [manualFile]. If the run is
+// not fit for the manual, savePages removes that file, so that `make bench-docs` refuses the run.
 func (r *report) savePages() error {
 	tables := bytes.NewBufferString(heading)
 	err := errors.Join(r.print(tables, (*table).markdown), os.WriteFile(filepath.Join(r.options.out, "tables.md"), tables.Bytes(), 0o644))
-	for name, t := range map[string]table{"chain.md": r.chainSummary(), "ipam.md": r.glance()} {
-		path := filepath.Join(r.options.out, name)
-		if !r.fitsManual() {
-			err = errors.Join(err, os.RemoveAll(path))
-			continue
-		}
-		var text bytes.Buffer
-		err = errors.Join(err, t.markdown(&text), os.WriteFile(path, append(text.Bytes(), '\n'), 0o644))
+	path := filepath.Join(r.options.out, manualFile)
+	if !r.fitsManual() {
+		return errors.Join(err, os.RemoveAll(path))
 	}
-	return err
+	var text bytes.Buffer
+	t := r.manualTable()
+	return errors.Join(err, t.markdown(&text), os.WriteFile(path, append(text.Bytes(), '\n'), 0o644))
 }
 
 // fitsManual reports whether the run's times may be quoted, and the run has all that the manual shows.
