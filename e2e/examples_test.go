@@ -84,7 +84,7 @@ func TestExamplesDoWhatTheySay(t *testing.T) {
 	s.removeWorkloads() // The pods end before their nodes lose the label and the NIC's name.
 }
 
-// ledgerHasItsAddressesAndNames follows the walk-through of docs/statefulsets.md.
+// ledgerHasItsAddressesAndNames checks what docs/dns.md says of second-interface.yaml.
 func (s *scenario) ledgerHasItsAddressesAndNames(pods []corev1.Pod) {
 	s.Helper()
 	for i, want := range []string{"10.6.171.1", "10.6.171.2"} {

@@ -516,6 +516,63 @@
 //   - Clocks. The wall clock decides how long addresses cool down, and no other
 //     stored state depends on it. If the clock jumps backwards, they cool down for longer.
 //
+// # Further exceptions to the promises
+//
+// The README makes five promises, and docs/production.md has the exceptions that an administrator can cause or
+// prevent. The others are those above, and these, which come from the agent and the controller.
+//
+// A kept address can be lost:
+//
+//   - After any restore, a kept address can be lost if no pod runs with it, or if the pod's networks have changed
+//     since the snapshot.
+//   - The StatefulSet is deleted before a controller has noted its retention in the endpoints, and that controller
+//     ends or misses the deletion.
+//   - A deletion with --cascade=orphan is noticed by the controller, or by the agent of a pod that runs. If neither
+//     sees it, the addresses are released as after an ordinary deletion.
+//   - If a request to renumber is withdrawn before the old address is released, the next pod may get that address again.
+//   - If an agent fails while it moves an IPAMClaim's address to its virtual machine, or the API server refuses that
+//     update, the address is free until the controller pins it again. The controller also keeps an address for an
+//     IPAMClaim only a moment after both the status and the pool exist. A pod that gets it before keeps it.
+//   - A pool is lost if the controller ends at the moment when it takes the deletion of a pool back, or if the webhook
+//     misses the controller's dry run and then refuses the pool. Its pods keep their addresses, and the controller's
+//     log has its manifest.
+//
+// An address stays in use for longer:
+//
+//   - The address of a former network stays until the next pod runs, if a node without the container node-network
+//     loses its journal while the pod starts, or if the snapshot was taken while the pod started.
+//   - If an endpoint is deleted, its address stays pinned until its pod ends if the node then loses its journal, or if
+//     the endpoint was exported for an operator's pod that has no address of Holdfast.
+//   - If the annotations of several pods name an address that the survey has found for a starting pod, none of them
+//     gets it until that pod runs or is deleted, although an endpoint may list it.
+//   - While a pod waits for an address on one interface, those of its other interfaces are kept for it for 30 s.
+//   - If a virtual machine without any address of Holdfast fails to migrate into a network of it, the address there is
+//     released within two hours.
+//   - An exported endpoint ends with its workload only if a controller has seen that workload.
+//
+// A pod waits, or has other addresses than its pools say:
+//
+//   - If a bare pod on another node was called db-0, a new StatefulSet's db-0 waits until the old pod's SpiderEndpoint
+//     has been garbage-collected.
+//   - If the pools of one IP version are deleted or disabled, a StatefulSet's pod starts with the kept addresses alone.
+//   - A kept address does not record its network if its node has lost the journal, or its pod never started. It stays
+//     on its interface until the pod is renumbered.
+//   - An agent may give a pod an address at the moment when its automatic pool drops it. The address returns to the
+//     pool within seconds, unless another pool has got it meanwhile. It still belongs to only one pod.
+//
+// A record differs from the pod. No Service publishes an address that its block does not confirm:
+//
+//   - SpiderEndpoints and EndpointSlices are written in the background, so they can list an address that a pod has
+//     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, and that of a
+//     StatefulSet's waiting pod may keep a released address until that pod starts.
+//   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
+//     publish only those that are pinned.
+//   - While a pod from an export starts, the status of its endpoint also lists the exported addresses of its other
+//     interfaces, even those that it cannot get.
+//
+// The controller lists a namespace's pods when a virtual machine is deleted whose address an earlier release has
+// pinned, and every 30 s while more than 64 of them have addresses from another IPAM or wait for static ones.
+//
 // # Reading order
 //
 // Begin with block.go (shared state), journal.go (the node's state) and cluster.go (possible errors). Then

@@ -367,7 +367,7 @@ func (f *simFigures) table(took time.Duration, workers uint64, exceptions []simE
 			fmt.Fprintf(&s, "  %-42s %d\n", kind, f.Faults[kind])
 		}
 	}
-	fmt.Fprintln(&s, "Each exception, how many seeds needed it, the first of them, and its words in docs/limits.md:")
+	fmt.Fprintln(&s, "Each exception, how many seeds needed it, the first of them, and its words in docs/production.md or lease/doc.go:")
 	for _, e := range exceptions {
 		kind, first := simAllowed+e.name(), "-"
 		if seed, ok := f.firstSeeds[kind]; ok {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"slices"
@@ -8,15 +9,15 @@ import (
 	"testing"
 )
 
-// simException is a case in which the judge accepts that a promise is not kept. Its text is a name, and words of the line
-// in docs/limits.md that it stands for.
+// simException is a case in which the judge accepts that a promise is not kept. Its text is a name, and words of the
+// sentence in docs/production.md or lease/doc.go that it stands for.
 type simException string
 
 // This is the list of all exceptions. `make sim FORBID=name` finds a seed that needs one.
 const (
 	// Promise 1.
-	machineMigrates     simException = "machine-migrates: both pods of the virtual machine have its address"
-	tenantPlaysAMachine simException = "tenant-plays-a-machine: both pods of the virtual machine have its address"
+	machineMigrates     simException = "machine-migrates: that migrates has two pods with its address"
+	tenantPlaysAMachine simException = "tenant-plays-a-machine: that migrates has two pods with its address"
 	doubledInARestore   simException = "doubled-in-a-restore: Some [restores of etcd]"
 	unleasedUntilReplay simException = "unleased-until-replay: Some [restores of etcd]"
 	restoreNotAnnounced simException = "restore-not-announced: Some [restores of etcd]"
@@ -26,9 +27,9 @@ const (
 	homeInAnotherPart    simException = "home-in-another-part: [split by node]"
 	networkLeft          simException = "network-left: The pod [leaves the network]"
 	ownerDeleted         simException = "owner-deleted: or its StatefulSet is deleted"
-	retentionUnseen      simException = "retention-unseen: before a controller has noted its [retention]"
+	retentionUnseen      simException = "retention-unseen: before a controller has noted its retention"
 	podRenumbered        simException = "pod-renumbered: You [renumber]"
-	renumberingWithdrawn simException = "renumbering-withdrawn: If you withdraw a request to renumber"
+	renumberingWithdrawn simException = "renumbering-withdrawn: If a request to renumber is withdrawn"
 	poolSwitched         simException = "pool-switched: another pool with `ipam.statefulSetPoolChange=switch`"
 	endpointDeleted      simException = "endpoint-deleted: The pod's SpiderEndpoint is deleted"
 	homeLostInARestore   simException = "home-lost-in-a-restore: After any restore, a kept address can be lost"
@@ -36,14 +37,14 @@ const (
 
 	// Promises 3 and 5.
 	leasesHeldDown           simException = "leases-held-down: addresses that a node leases while it is down"
-	addressContested         simException = "address-contested: If the annotations of several pods name it"
+	addressContested         simException = "address-contested: If the annotations of several pods name an address"
 	podKeepsLostNodesLeases  simException = "pod-keeps-lost-nodes-leases: A pod that is still bound to it"
 	releasedLateAfterRestore simException = "released-late-after-restore: if the snapshot was taken while the pod started"
 	pinnedUntilPodEnds       simException = "pinned-until-pod-ends: stays pinned until its pod ends"
 
 	// Other limits.
-	assignedWhileDropped      simException = "assigned-while-dropped: at the moment when its [automatic pool](subnets.md) drops it"
-	droppedWithoutItsLease    simException = "dropped-without-its-lease: Do not edit or delete IPBlocks"
+	assignedWhileDropped      simException = "assigned-while-dropped: at the moment when its automatic pool drops it"
+	droppedWithoutItsLease    simException = "dropped-without-its-lease: never edit or delete IPBlocks"
 	endpointOfBarePodInTheWay simException = "endpoint-of-bare-pod-in-the-way: waits until the old pod's SpiderEndpoint has been garbage-collected"
 	poolLostWithItsController simException = "pool-lost-with-its-controller: ends at the moment when it takes the deletion of a pool back"
 	poolRefusedAfterTrial     simException = "pool-refused-after-trial: if the webhook misses the controller's dry run"
@@ -92,13 +93,15 @@ func listExceptions(t *testing.T) (all []simException) {
 }
 
 func TestManualHasEachExceptionOfTheSimulation(t *testing.T) {
-	page, err := os.ReadFile("../../docs/limits.md")
-	if err != nil {
+	page, err := os.ReadFile("../../docs/production.md")
+	protocol, otherErr := os.ReadFile("../../lease/doc.go")
+	if err := errors.Join(err, otherErr); err != nil {
 		t.Fatal(err)
 	}
+	text := string(page) + strings.Join(strings.Fields(strings.ReplaceAll(string(protocol), "//", "")), " ")
 	for _, e := range listExceptions(t) {
-		if n := strings.Count(string(page), e.words()); n != 1 {
-			t.Errorf("docs/limits.md has the words of exception %q %d times, want once", e, n)
+		if n := strings.Count(text, e.words()); n != 1 {
+			t.Errorf("docs/production.md and lease/doc.go have the words of exception %q %d times, want once", e, n)
 		}
 	}
 }

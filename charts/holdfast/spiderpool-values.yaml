@@ -51,7 +51,7 @@ ignored:
   spiderpoolController.binName: "remove it: the image has other programs"
   spiderpoolController.cleanup: "remove it: `helm uninstall` keeps pools and addresses"
   spiderpoolController.debug.gopsPort: "remove it: there is no such port"
-  spiderpoolController.enableValidatingResourcesDeletedWebhook: "remove it: the webhook refuses to delete pools in use in any case"
+  spiderpoolController.enableValidatingResourcesDeletedWebhook: "remove it: a deleted pool stays until its last pod has gone, and the webhook warns of that"
   spiderpoolController.extraArgs: "remove it: the controller has other options"
   spiderpoolController.extraEnv: "remove it: the controller has other options"
   spiderpoolController.extraVolumeMounts: "remove it: there is no such setting"

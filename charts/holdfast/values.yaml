@@ -3,7 +3,7 @@
 # values (values.schema.json), but for the `global` ones of other charts.
 
 # k3s, rke2, openshift or microk8s, or empty for others. It changes the defaults for CNI
-# directories, SELinux, Multus and the pod CIDR: see docs/install.md.
+# directories, SELinux, Multus and the pod CIDR: see docs/platforms.md.
 platform: ""
 
 global:
@@ -20,19 +20,16 @@ global:
   configName: spiderpool-conf
   # Namespace and name of Cilium's ConfigMap, which has Cilium's pod networks.
   ciliumConfigMap: kube-system/cilium-config
-  # Serve /metrics only to accounts that may get that path (nonResourceURLs), over
-  # HTTPS on a port of its own (prometheus.port of agent and controller). If false, every
-  # client that reaches a node gets the metrics. /healthz and /readyz are always
-  # open, for the kubelet.
+  # Serve /metrics only to accounts that may get that path (nonResourceURLs), over HTTPS on a port
+  # of its own (prometheus.port of agent and controller).
   metricsAuthorization: false
   # Registry that serves all images, such as registry.example or registry.example/mirror.
   # It replaces the registry in image.repository and multus.image.repository.
   # `push-images` of a release copies the images there.
   imageRegistryOverride: ""
 
-# Image of Holdfast. The chart of a release names the image of that release. In a
-# checkout, `make image` builds holdfast:dev, and `kind/load holdfast:dev` copies it to
-# the nodes of a kind cluster.
+# Image of Holdfast. A release's chart has that release's image, with its digest in the tag. In a
+# checkout, `make image` builds holdfast:dev.
 image:
   # Registry and name of the image.
   repository: holdfast
@@ -65,11 +62,8 @@ ipam:
   # false, the pods of virtual machines are like any others.
   enableKubevirtStaticIP: true
   # Further kinds whose pods keep their addresses until their owner is deleted, such as
-  # {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, resource: statefulsets,
-  # replicas: .spec.replicas}. With `replicas`, the path of the number of pods in the
-  # owner, or `pods`, the path of their names, an address is released when its owner
-  # has dropped the pod: the controller may then read objects of this kind. Pods of
-  # other kinds ask for it by the annotation holdfast.dev/keep-address: "true".
+  # {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, resource: statefulsets, replicas:
+  # .spec.replicas}. See docs/statefulsets.md.
   stableOwners: []
   spiderSubnet:
     # Treat SpiderSubnets as the frames of pools, and keep their status. They are off
@@ -93,11 +87,9 @@ ipam:
   # changed to another pool: "keep" its address, or "switch" to one of that
   # pool.
   statefulSetPoolChange: keep
-  # Probe by ARP and NDP whether an external host uses an address
-  # before a pod gets it (0.3 s for each interface). After a conflict, a
-  # stateless pod gets another address. A StatefulSet's pod waits for its own,
-  # and an event of the pod names the host. This works with macvlan, ipvlan,
-  # bridge and sriov, and not with ptp, which creates the pod's interface later.
+  # Probe by ARP and NDP whether an external host uses an address before a pod gets it (0.3 s for
+  # each interface). After a conflict, a stateless pod gets another address, and a StatefulSet's
+  # pod waits for its own.
   enableIPConflictDetection: false
   # Probe the pool's gateway, and start no pod while it does not answer.
   enableGatewayDetection: false
@@ -118,10 +110,7 @@ ipam:
   # Pods with a SpiderEndpoint: "all", or only those of StatefulSets and virtual
   # machines ("statefulset"), which saves writes in very large clusters.
   endpoints: all
-  # Garbage collection. Normally the runtime's DEL releases an address. Agents release
-  # those of pods that are gone without a DEL, and the controller those of deleted or
-  # scaled-down StatefulSets. With the defaults, an address that may still be in use is
-  # never released.
+  # Garbage collection. With the defaults, an address that may still be in use is never released.
   gc:
     # Must be true.
     enabled: true
@@ -136,9 +125,7 @@ ipam:
       # still answers for the address. It matters only where the agent does not
       # see the sandbox itself (spiderpoolAgent.netnsHostPath).
       zombieOnReadyNode: false
-      # No effect: the pods of an unreachable node may still run. To release
-      # their addresses, switch the node off, then delete its Node or taint
-      # it with node.kubernetes.io/out-of-service.
+      # No effect: the pods of an unreachable node may still run.
       zombieOnNotReadyNode: false
       # No effect: a running pod has an address before its status shows it.
       enableGcRunningPodOnEmptyPodStatusIPs: false
@@ -146,9 +133,7 @@ ipam:
     # and for zombieOnReadyNode.
     gcDeletingTimeOutPodDelay: 0
 
-# The SpiderCoordinator to install. Its settings apply to all networks that do
-# not have their own. `kubectl explain spidercoordinator.spec` describes them in
-# full.
+# The SpiderCoordinator to install. Its settings apply to all networks that do not have their own.
 coordinator:
   # If false, none is installed. The coordinator plugin then uses its defaults
   # and does not know the cluster's networks.
@@ -178,8 +163,7 @@ coordinator:
   # Spiderpool's name for ipam.enableIPConflictDetection.
   detectIPConflict: false
 
-# The controller maintains the status of pools, releases unused addresses, renders networks, and
-# serves the webhook. One of its pods is elected. Most pods start without it.
+# The controller, of whose pods one is elected.
 spiderpoolController:
   # The nodes that you trust with the controller and the jobs. docs/security.md has the default.
   nodeSelector:
@@ -218,9 +202,8 @@ spiderpoolController:
   # Annotations of the controller's pods.
   podAnnotations: {}
   podNodeAffinity:
-    # Give a new pod that names a pool or a network the node affinity that keeps it
-    # on the nodes where its addresses work. While no controller answers, the pod is
-    # created without it, at most a second later.
+    # Give a new pod that names a pool or a network the node affinity that keeps it on the nodes
+    # where its addresses work.
     enabled: true
     # Delete a pod that has an owner and cannot start because that affinity is missing or out of
     # date, as when Helm creates its pool after it. If false, the controller has no right to delete pods.
@@ -244,11 +227,8 @@ spiderpoolController:
 spiderpoolAgent:
   # TCP port on each node for /healthz, /readyz and /metrics.
   httpPort: 5710
-  # TCP port on the controller's nodes for the webhook, or 0 for none. The webhook validates
-  # pools, reservations and networks. It refuses, for example, a pool that
-  # overlaps another one or that loses an address in use. While API servers
-  # cannot reach this port, they accept such a pool, and its condition
-  # Conflicting names the conflict.
+  # TCP port on the controller's nodes for the webhook, or 0 for none. While API servers cannot
+  # reach it, they accept a pool that overlaps another one or loses an address in use.
   webhookPort: 5722
   prometheus:
     # Annotate the agents' pods with prometheus.io/scrape, port and path, for a
@@ -292,21 +272,16 @@ spiderpoolAgent:
     limits:
       cpu: "1"
       memory: 1024Mi
-  # Directory of the journal on the nodes, in which the agent records the
-  # assigned addresses. It remains when the release is uninstalled. A node that
-  # loses it quarantines its addresses.
+  # Directory of the journal on the nodes, in which the agent records the assigned addresses.
   journalHostPath: /var/lib/holdfast
-  # Directory in which the nodes' container runtime keeps the network namespaces of
-  # sandboxes. The agent looks there to see whether a sandbox still exists.
+  # Directory in which the nodes' container runtime keeps the network namespaces of sandboxes.
   netnsHostPath: /var/run/netns
   # Change kernel settings with which a node loses packets of underlay pods: a strict
-  # net.ipv4.conf.*.rp_filter, and a neigh.default.gc_thresh3 below 28160. A
-  # privileged container does it before the agent starts. Without it, the agent names
-  # such a setting in an event of the Node.
+  # net.ipv4.conf.*.rp_filter, and a neigh.default.gc_thresh3 below 28160. A privileged container
+  # does it before the agent starts.
   tuneSysctlConfig: false
   # The container node-network beside the agent. It repairs the rules and routes of running pods,
-  # and makes the routes of cni.routes. Without it, you have to recreate pods after another program
-  # has changed the node's network.
+  # and makes those of cni.routes.
   nodeNetwork:
     # Run this container. It needs nodes with shared mounts, as systemd makes them.
     enabled: true
@@ -399,11 +374,10 @@ multus:
   # Install the CRD of NetworkAttachmentDefinitions. Helm leaves the CRD of another
   # product alone in any case. Argo CD would overwrite it: set false then.
   installCRD: true
-  # Namespaces in which a SpiderMultusConfig may act as root on the nodes: run any CNI plugin (type
-  # custom, chainCNIJsonData), make bonds, VLAN interfaces and bridges (type bridge, also for
-  # virtual machines), or take a device by its address. In other namespaces this is refused, and
-  # such networks are removed. Empty: all namespaces may. If tenants may create SpiderMultusConfigs,
-  # name yours: `--set 'multus.pluginNamespaces={kube-system}'`.
+  # Namespaces in which a SpiderMultusConfig may act as root on the nodes: run any CNI plugin
+  # (type custom, chainCNIJsonData), make bonds, VLAN interfaces and bridges (type bridge, also
+  # for virtual machines), or take a device by its address. In other namespaces this is refused,
+  # and such networks are removed. Empty: all namespaces may.
   pluginNamespaces: []
   # Namespaces with networks for the pods of all namespaces. The networks of other
   # namespaces are then for their own pods only. Empty: every pod may use every

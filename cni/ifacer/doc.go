@@ -33,4 +33,9 @@
 // holds a lock, and usually has nothing to do.
 //
 // The files config.go, options.go and effect.go also compile for macOS, because the kubectl plugin validates networks.
+//
+// A NIC that has learnt addresses or routes from IPv6 routers may join a new bond, unless it has the node's only
+// default route. When a bond of mode 4 is set up, starting pods wait up to four seconds until LACP has joined all its
+// NICs, because the switch would drop their announcements before that. A complete bond or VLAN interface stays if its
+// pod is refused, because NIC and switch would otherwise negotiate the link again at each of the kubelet's attempts.
 package ifacer

@@ -12,5 +12,19 @@
 // A text beyond a limit is unknown, and unknown means taken. So a caller may refuse a new address because of an
 // [Error], but never releases one.
 //
+// The caches keep this of a tenant's objects:
+//
+//	pods             the node's agent: the status, the labels up to their limit, and the annotations that Holdfast reads.
+//	                 The controller: the addresses that its last survey has found, the owners and networks of Pending
+//	                 pods and, in a namespace with a NetworkPolicy, labels and networks
+//	workloads        a few numbers, the retention policy and the names of subnets
+//	networks         small ones whole, and the name and owner of large ones
+//	IPAMClaims       two addresses, the network, the owner and the first finalizers
+//	NetworkPolicies  the pod selector and Holdfast's annotation
+//	Services         those that are annotated, and the ports of their sources
+//
+// A pod that lists hundreds of networks or addresses takes several times its size. Further pods cannot be ignored,
+// because they may have addresses.
+//
 // The test in bypass_test.go fails if these programs decode, list or cache in another way.
 package bounded

@@ -22,4 +22,8 @@
 // decision with quorum reads: an error, an empty list or a cache proves nothing.
 //
 // A panic in the work on one object ends only that work, if the program has asked for it (package panics).
+//
+// Where the chart cannot query the cluster, one controller runs in a Deployment. Above 100 nodes, the scheduler looks
+// at only some, and can miss the control plane. On a node that is new to it, this controller has no record of etcd's
+// history, and learns of a restore only from the agents.
 package controller

@@ -8,25 +8,28 @@ import (
 )
 
 const (
-	readme  = "README.md"
-	install = "docs/install.md"
-	upgrade = "docs/upgrade.md"
-	another = "docs/coming-from-another-ipam.md"
-	only    = "docs/only-network.md"
+	readme    = "README.md"
+	tutorial  = "docs/tutorial.md"
+	platforms = "docs/platforms.md"
+	releases  = "docs/releases.md"
+	install   = "docs/install.md"
+	upgrade   = "docs/upgrade.md"
+	another   = "docs/coming-from-another-ipam.md"
+	only      = "docs/only-network.md"
 )
 
 // The test replaces the kind cluster by a new one that has a network of its own, and releases the last commit.
 func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
-	r := newReader(t, readme, install, upgrade, another, only)
-	r.types(readme, "Start")
+	r := newReader(t, readme, tutorial, install, platforms, releases, upgrade, another, only)
+	r.replaceCluster()
+	r.types(tutorial, "On your own cluster")
 	r.dir = filepath.Join(r.dir, "holdfast")
+	r.followsTutorial()
+	r.run("kubectl apply -f examples/lan.yaml")
 	has := r.database()
 	r.run("cp build/release/* .")
 	r.types(install, "kubectl holdfast")
-	r.types(install, "See that it works")
-	r.types(install, "See that it works")
-	r.types(install, "Verify a release")
-	r.types(install, "Verify a release")
+	r.types(releases, "Reproduce a release")
 	r.types(upgrade, "Upgrade")
 	r.types(upgrade, "Roll back")
 	r.types(upgrade, "A pilot on some nodes")
@@ -39,13 +42,13 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	uninstall()
 
 	// The runtime of kind reads other directories, so the chart's check would fail.
-	r.run(strings.TrimSpace(r.next(install, "On K3s, RKE2, OpenShift, MicroK8s or Talos", "")) + " --dry-run=server")
+	r.run(strings.TrimSpace(r.next(platforms, "On K3s, RKE2, OpenShift, MicroK8s or Talos", "")) + " --dry-run=server")
 	for _, way := range []struct{ page, heading, addresses string }{
 		{install, "Beside the cluster's network", "10.250."},
 		{only, "Install", "10.244."},
 		{install, "Without Multus", "10.6.168."},
 		{install, "With a default network of Multus", "10.6.168."},
-		{install, "Air-gapped", "10.250."},
+		{releases, "Air-gapped", "10.250."},
 	} {
 		r.types(way.page, way.heading)
 		r.starts("plain", "", way.addresses)
@@ -55,7 +58,9 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	r.run("kubectl -n kube-system get ds -o name | xargs -n1 kubectl -n kube-system rollout status --timeout 2m; kubectl apply -f examples/lan.yaml")
 	r.database()
 
-	r.next(readme, "Holdfast: static pod IPs on your own networks", "") // CI runs these
+	r.next(readme, "Holdfast: static pod IPs on your own networks", "") // CI runs these.
+	r.next(tutorial, "On the demo's cluster", "")                       // The test in tutorial_test.go runs these.
+	delete(r.blocks, place{releases, "Verify a release", ""})           // The tests of tools/release run these.
 	for place, blocks := range r.blocks {
 		if len(blocks) > 0 && place.language == "" {
 			t.Errorf("%v has commands that this test does not type: %s", place, blocks)

@@ -56,20 +56,24 @@ func newReader(t *testing.T, pages ...string) *reader {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	t.Cleanup(server.Close)
 	host, bin := server.Listener.Addr().String(), t.TempDir()
-	r.values = strings.NewReplacer("registry.example", host, "CHART", "oci://"+host+"/team/charts/holdfast --version 0.3.0",
+	r.values = strings.NewReplacer("registry.example", host, "CHART", "oci://"+host+"/team/charts/holdfast --version 0.4.0",
 		"SPIDERPOOL", "./spiderpool", "NAMESPACE", "kube-system", "COMMIT", "HEAD", "/usr/local/bin", bin, "amd64", runtime.GOARCH,
 		"https://github.com/holdfast-ipam/holdfast", `"$ROOT" holdfast`)
 	r.env = append(os.Environ(), "ROOT="+root, "ARCH="+runtime.GOARCH, "MAKEFLAGS=",
 		"PATH="+bin+":"+root+"/build/bin:"+os.Getenv("PATH"), "KUBECONFIG="+root+"/build/kind/kubeconfig")
-	t.Cleanup(func() {
-		if !t.Failed() { // or it stays for a look
+	return r
+}
+
+// replaceCluster creates a kind cluster that has a network and no Holdfast, and removes it at the end.
+func (r *reader) replaceCluster() {
+	r.Cleanup(func() {
+		if !r.Failed() { // or it stays for a look
 			r.run(`"$ROOT/kind/down"`)
 		}
 	})
 	r.run(`"$ROOT/kind/down"; "$ROOT/kind/up"`)
 	r.onNodes(presentNetwork)
 	r.run("kubectl -n kube-system rollout status deployment/coredns --timeout 3m")
-	return r
 }
 
 // read adds the code blocks of a page.

@@ -26,7 +26,7 @@ func (page *apiPage) kind(crd *yaml.Node) {
 	if short := at(names, "shortNames"); len(short.Content) > 0 {
 		fmt.Fprintf(page, ", short `%s`", short.Content[0].Value)
 	}
-	fmt.Fprintf(page, ", %s. %s\n\n| Field | Type | Meaning |\n|---|---|---|\n", map[string]string{"Cluster": "not namespaced", "Namespaced": "namespaced"}[at(crd, "spec", "scope").Value], prose(at(schema, "description").Value))
+	fmt.Fprintf(page, ", %s. %s\n\n| Field | Type | Meaning |\n|---|---|---|\n", map[string]string{"Cluster": "not namespaced", "Namespaced": "namespaced"}[at(crd, "spec", "scope").Value], withoutName(page.section, prose(at(schema, "description").Value)))
 	pairs(at(schema, "properties"), func(key, value *yaml.Node) {
 		if key.Value == "spec" || key.Value == "status" {
 			page.fields(key.Value, value)
@@ -34,7 +34,8 @@ func (page *apiPage) kind(crd *yaml.Node) {
 	})
 }
 
-// fields writes a row for each field below a path. A type that several fields share is listed once.
+// fields writes a row for each field below a path. A type that several fields share is listed once. The parts of a
+// field without effect, or of the summary for kubectl, are left out.
 func (page *apiPage) fields(path string, schema *yaml.Node) {
 	if properties := flow(at(schema, "properties")); properties != "" {
 		page.listed[properties] = code(path) + " of a " + page.section
@@ -48,7 +49,7 @@ func (page *apiPage) fields(path string, schema *yaml.Node) {
 		if items := at(value, "items"); items.Kind != 0 {
 			inner = items
 		}
-		about := cell(prose(at(value, "description").Value))
+		about := cell(withoutName(key.Value, prose(at(value, "description").Value)))
 		if slices.Contains(required, key.Value) {
 			about = strings.TrimSpace("Required. " + about)
 		}
@@ -57,10 +58,10 @@ func (page *apiPage) fields(path string, schema *yaml.Node) {
 		}
 		first, listed := page.listed[flow(at(inner, "properties"))]
 		if listed {
-			about += " It has the fields of " + strings.TrimSuffix(first, " of a "+page.section) + "."
+			about += " Fields: see " + strings.TrimSuffix(first, " of a "+page.section) + "."
 		}
 		fmt.Fprintf(page, "| `%s` | %s | %s |\n", path, typeOf(value), about)
-		if !listed && !standard(inner) {
+		if !listed && !standard(inner) && !strings.HasPrefix(about, "No effect") && path != "spec.summary" {
 			page.fields(path+suffix(value), inner)
 		}
 	})
@@ -102,3 +103,18 @@ func typeOf(schema *yaml.Node) string {
 
 // prose returns a description on one line.
 func prose(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+// withoutName returns a description without the name with which Go's comments begin, and without a following "is" or "has".
+func withoutName(name, text string) string {
+	first, rest, _ := strings.Cut(text, " ")
+	if !strings.EqualFold(first, name) || rest == "" {
+		return text
+	}
+	if verb, complement, _ := strings.Cut(rest, " "); slices.Contains([]string{"is", "are", "has"}, verb) && complement != "" {
+		rest = complement
+	}
+	if word, _, _ := strings.Cut(rest, " "); slices.Contains([]string{"true", "manual"}, word) {
+		return rest // This is a value.
+	}
+	return strings.ToUpper(rest[:1]) + rest[1:]
+}

@@ -4,6 +4,17 @@
 // assignments that are open. So no code that assigns or releases an address can omit the log line, and a
 // change that never reached the disk has no line. The history is for people: no decision about an address
 // depends on it.
+//
+// A change is logged after the journal has stored it, and the history's file is written in the background, without
+// a sync. At its next start, the agent compares the file with the journal:
+//
+//   - After a kill or a power failure, missing lines are written with the reason "recovered", and may repeat a line.
+//     The history lacks the pods that came and went in the unsaved time.
+//   - After the loss of the file, or an upgrade from a release without it, running pods get a line "assigned".
+//   - A tainted node that returns logs its releases a second time, after the controller's lines "node-lost".
+//
+// The controller's lines name only address and node if the lost node's pods were deleted first, or if the leader has
+// changed meanwhile. A line is missing if the controller crashes just after its update.
 package history
 
 import (

@@ -21,4 +21,12 @@
 // The author of an EndpointSlice can send the traffic of a shared ingress or load balancer to any address
 // (CVE-2021-25740). So every address comes from a SpiderEndpoint in the Service's namespace, which no tenant can
 // write, and never from a pod's annotation or status. It is published only while its IPBlock agrees.
+//
+// A stateless pod can lose an address with its sandbox. Its agent then removes the address from the SpiderEndpoint
+// after half of the cool-down, before another pod can get it. A kept address stays published, even if the current
+// sandbox lacks that interface.
+//
+// The package keeps one watch for each source, and only its ports and the names and states of its pods. Of its own
+// slices it keeps a hash. It receives the metadata of all other Services, and does not keep it. When a slice is
+// created, the chart's admission policy makes the API server check each Service of that namespace.
 package dns

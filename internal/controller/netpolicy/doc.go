@@ -9,4 +9,10 @@
 //
 // The pods' networks are read from their annotations, which a tenant can write. A tenant can thereby change
 // only the warnings of its own namespace.
+//
+// The package caches the selector of each policy. It watches the pods of a namespace that has a policy and a
+// SpiderEndpoint outside the routed network. With ipam.endpoints=statefulset, or an underlay network without Holdfast's
+// IPAM, it watches each namespace that has a policy. It keeps only pods that name a network or a pool or have
+// ResourceClaims, unless the default network is an underlay. If the chart's values leave the controller no right to
+// read networks, it treats each like a file on the nodes.
 package netpolicy

@@ -10,6 +10,9 @@
 // that was judged. Pools and networks come from the webhook's caches, so a stale one can cost a waiting pod its place,
 // but never an address.
 //
+// Pending pods are watched while a pool is limited to some nodes. A pod that starts within 5 s costs no request. One
+// that waits is read again when a pool or one of its networks changes, and otherwise every 30 s to 10 minutes.
+//
 //	watch.go   finds the pods that wait, and notices what may change their verdict
 //	check.go   judges one pod, and deletes it or records why it stays
 //	rounds.go  limits the deletions for one owner

@@ -45,7 +45,7 @@ func TestManualShowsWhatTheCommandsPrint(t *testing.T) {
 
 	one.startReplica("ledger", 0, "net1", "ledger")
 	two.startReplica("ledger", 1, "net1", "ledger")
-	c.printsAsOnPage("statefulsets.md", "show pool/ledger")
+	c.printsAsOnPage("dns.md", "show pool/ledger")
 
 	store := one.startReplica("store", 0, "eth0", "rack-a", "rack-b")
 	c.printsAsOnPage("commands.md", "why store-0")

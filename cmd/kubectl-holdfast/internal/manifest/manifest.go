@@ -1,6 +1,20 @@
 // Package manifest reads the files of `kubectl holdfast why -f`. It decodes the objects that decide which
 // addresses pods get, works out what they are after `kubectl apply`, and records what an API server would
 // refuse. The package sends no request to a cluster.
+//
+// `why -f` takes the objects of its files as follows:
+//
+//   - Subnets, pools, reservations, Namespaces, networks and ResourceClaimTemplates count as applied. An object that
+//     exists is changed as by `kubectl apply`. If another tool created it, the file's spec or pod template replaces the
+//     stored one. Addresses in use stay in use.
+//   - A workload counts with its replicas, a Job's parallelism or a DaemonSet's nodes, less the pods that have their
+//     addresses. A VirtualMachine is one pod. The automatic pool of a new workload ends in xxxxx, because the real name
+//     depends on its UID.
+//   - An exported SpiderEndpoint keeps its addresses for its pod, unless a pod of that name has run already.
+//   - Other kinds count for nothing.
+//
+// All of these but ResourceClaimTemplates and other projects' workloads are decoded strictly. Fields, types, names,
+// replicas, selectors, and the addresses and overlaps of pools and subnets are checked even without a dry run.
 package manifest
 
 import (
