@@ -10,7 +10,7 @@ import (
 )
 
 // The demo's cluster stays. The second pass has the annotation for eth0, and the least rights.
-func TestManualsTutorialWorksOnTheDemosCluster(t *testing.T) {
+func TestManualsTutorialWorksFromACheckout(t *testing.T) {
 	r := newReader(t, tutorial)
 	var err error
 	r.dir, err = filepath.Abs("../..")
