@@ -23,6 +23,8 @@ type State struct {
 	DeletedAt time.Time
 	// Pools lists the cluster's pools, or at least those with the subnet's label or addresses.
 	Pools []*v2beta1.SpiderIPPool
+	// IsDistantPool reports whether a pool that Pools need not list has a name. It is nil if Pools lists all.
+	IsDistantPool func(name string) bool
 	// Workloads lists the workloads that name the subnet.
 	Workloads []*application.Workload
 	application.Catalog

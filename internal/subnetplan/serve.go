@@ -84,7 +84,7 @@ func (p *planner) serve(w *application.Workload, key application.PoolKey, member
 	}
 	if target == nil {
 		target = &pool{next: application.NewPool(w, key.Use), key: key}
-		target.next.Name = application.PoolName(w, key.Use, func(name string) bool { return p.names[name] })
+		target.next.Name = application.PoolName(w, key.Use, func(name string) bool { return p.names[name] || p.IsDistantPool != nil && p.IsDistantPool(name) })
 		p.pools, p.byKey[key], p.names[target.next.Name] = append(p.pools, target), target, true
 		p.describeWorkload(target, w, members)
 	} else if !p.isInNetwork(target) {

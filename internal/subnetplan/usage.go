@@ -50,7 +50,7 @@ type Records struct {
 	Blocks    []*ipblock.Object
 	Endpoints []*holder.Endpoint
 	Reserved  []*v2beta1.SpiderReservedIP
-	// Nodes is empty if the Nodes are unknown.
+	// Nodes has at least the Nodes that have or lease an address of the subnet. It is nil if they are unknown.
 	Nodes []*corev1.Node
 	// Restored and Foreign come from pods.
 	Restored []*RestoredPod
@@ -72,7 +72,7 @@ func (r *Records) Usage() Usage {
 	for _, b := range r.Blocks {
 		taken = append(taken, TakenIn(b)...)
 		for _, l := range b.Block.Leases {
-			if !reports[l.Node.UID] && len(r.Nodes) > 0 {
+			if !reports[l.Node.UID] && r.Nodes != nil {
 				stranded = append(stranded, addressesAt(&b.Block, l.Addrs&^b.Block.Pinned())...)
 			}
 		}

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -26,7 +28,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const (
@@ -160,7 +161,8 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	s.Subnet, _ = caches.Subnets.Get(name)
 	var networks []netip.Prefix
 	var records subnetplan.Records
-	for _, pool := range caches.Pools.By(reconcile.IndexAutomaticPoolsBySubnet, name) {
+	own := caches.Pools.By(reconcile.IndexAutomaticPoolsBySubnet, name)
+	for _, pool := range own {
 		networks = appendNetwork(networks, &pool.Spec)
 		records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name)...)
 	}
@@ -176,7 +178,7 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	if w == nil || !isUsed || !w.restored.HasSynced() {
 		return s, false
 	}
-	records.Blocks = slices.DeleteFunc(caches.Blocks.All(), func(b *ipblock.Object) bool { return !slices.ContainsFunc(networks, prefixOf(b).Overlaps) })
+	records.Blocks = caches.Blocks.Overlapping(networks...)
 	for _, b := range records.Blocks {
 		for _, pin := range b.Block.Pins {
 			if e, ok := caches.Endpoints.Get(pin.Holder().Key()); ok && !cluster.AwaitsFirstPod(&e.Record) {
@@ -186,9 +188,31 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	}
 	records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexRequestingEndpoints, reconcile.IndexRequestingEndpoints)...)
 	records.Restored = w.restored.By(indexBySubnet, name)
-	records.Reserved, records.Nodes = caches.ReservedIPs.All(), caches.Nodes.All()
-	s.Pools, s.Usage = caches.Pools.All(), records.Usage()
+	records.Reserved, records.Nodes = caches.ReservedIPs.Overlapping(networks...), r.nodesOf(networks, records.Blocks)
+	s.Pools, s.Usage = slices.DeleteFunc(caches.Pools.Overlapping(networks...), func(p *v2beta1.SpiderIPPool) bool { return isPoolOf(name, p) }), records.Usage()
+	s.Pools = append(s.Pools, own...)
+	s.IsDistantPool = func(pool string) bool {
+		p, exists := caches.Pools.Get(pool)
+		return exists && !isPoolOf(name, p)
+	}
 	return s, true
+}
+
+func isPoolOf(subnet string, pool *v2beta1.SpiderIPPool) bool {
+	return application.IsAutomatic(pool) && pool.Labels[application.LabelSubnet] == subnet
+}
+
+// nodesOf returns the Nodes that have an address in one of the networks, or a lease in one of the blocks. It is never nil.
+func (r *reconciler) nodesOf(networks []netip.Prefix, blocks []*ipblock.Object) []*corev1.Node {
+	nodes, isListed := append([]*corev1.Node{}, r.Caches.Nodes.Overlapping(networks...)...), map[string]bool{}
+	for _, b := range blocks {
+		for _, l := range b.Block.Leases {
+			if node, exists := r.Caches.Nodes.Get(l.Node.Name); exists && !isListed[node.Name] {
+				nodes, isListed[node.Name] = append(nodes, node), true
+			}
+		}
+	}
+	return nodes
 }
 
 // trackNetworks records in which networks a change of a block concerns the subnet. It returns when the subnet was
@@ -209,13 +233,4 @@ func appendNetwork(networks []netip.Prefix, spec *v2beta1.IPPoolSpec) []netip.Pr
 		return append(networks, network)
 	}
 	return networks
-}
-
-// prefixOf returns the addresses of a block, even if its spec is invalid.
-func prefixOf(b *ipblock.Object) netip.Prefix {
-	if b.Err == nil {
-		return b.Block.Prefix()
-	}
-	prefix, _ := lease.ParseName(b.Name) // The zero Prefix overlaps nothing.
-	return prefix
 }

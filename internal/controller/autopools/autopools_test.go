@@ -1,8 +1,11 @@
 package autopools
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -15,8 +18,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Each case has a cluster in memory, and starts its own controllers with the chart's rights.
@@ -29,7 +34,11 @@ func TestAutomaticPools(t *testing.T) {
 		{"WorkloadsAreWatchedOnlyWhileThereIsASubnet", watchedOnlyWithSubnet},
 		{"ThirtyApplicationsFillASubnetAfterOneSurvey", thirtyApplications},
 		{"SubnetsThatWaitTogetherShareAListingOfPods", manySubnets},
+		{"PoolsThatComeTogetherShareTwoListingsOfPods", manyPools},
 		{"LongSurveyEndsAndHoldsUpNoOtherPool", longSurvey},
+		{"PoolGetsAnotherNameThanOneInADistantNetwork", nameOfDistantPool},
+		{"PlanWaitsUntilTheCachesHaveTheSubnetsNetwork", grownSubnet},
+		{"AddressOfAPoolThatIsGoneCountsForThePoolThatHasIt", formerPools},
 		{"EveryKindOfWorkloadGetsAPoolThatFollowsIt", everyKind},
 		{"PoolKeepsAPinnedAddressAndOutlivesItsApplicationForIt", pinnedAddress},
 		{"KeptPoolServesTheNextWorkloadOfItsKindAndName", keptPool},
@@ -120,6 +129,95 @@ func longSurvey(s *site) {
 			s.Errorf("pool p%d has the conditions %v", i, status.Conditions)
 		}
 	}
+}
+
+// Each pool gets its defaults, and so a second generation, only when a worker is free.
+func manyPools(s *site) {
+	s.listingTakes, s.patchTakes = time.Second, time.Millisecond
+	sent, _ := s.startController()
+	time.Sleep(time.Minute)
+	for i := range 30 {
+		s.createPool(fmt.Sprint("p", i), fmt.Sprintf("10.8.%d.", i))
+	}
+	time.Sleep(5 * time.Minute)
+	if n := sent.count(false, func(_, path string) bool { return path == "/api/v1/pods" }); n < 1 || n > 2 {
+		s.Errorf("the cluster's pods were listed %d times, want once or twice", n)
+	}
+}
+
+// createPool creates a pool by hand, with the addresses 1 and 2 of a /24 that begins with network.
+func (s *site) createPool(name, network string) {
+	s.Helper()
+	_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+		Subnet: network + "0/24", IPs: v2beta1.Ranges{network + "1-" + network + "2"},
+	}}, metav1.CreateOptions{})
+	s.must(err)
+}
+
+func nameOfDistantPool(s *site) {
+	s.createSubnet(9)
+	s.apply("Deployment", "web", "replicas: 1")
+	_, stop := s.startController()
+	s.awaitRanges("Deployment/web=1-2")
+	stop()
+	name := s.pools()[0].Name
+	s.must(s.Kinds().IPPools().Delete(s.Context(), name, metav1.DeleteOptions{}))
+	s.createPool(name, "192.168.7.")
+	s.startController()
+	s.awaitRanges("Deployment/web=1-2")
+}
+
+// The caches have seen neither that the subnet has grown, nor which pools its new network has.
+func grownSubnet(s *site) {
+	s.createSubnet(9)
+	cached := apitest.Must[*v2beta1.SpiderSubnet](s)(s.Kinds().Subnets().Get(s.Context(), s.name, metav1.GetOptions{}))
+	s.patchSubnet(`{"spec": {"subnet": "10.6.0.0/23", "ips": ["10.6.0.1-10.6.1.9"]}}`)
+	if err := (&Syncer{Cluster: s.Client}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
+		s.Errorf("the plan goes on with the pools of the smaller network: %v", err)
+	}
+}
+
+// The first endpoint is older than the controller, the second is newer, and the third outlives its pool.
+func formerPools(s *site) {
+	use := func(pod, last, pool string) {
+		addr := netip.MustParseAddr(s.network + last)
+		detail := apitest.Must[json.RawMessage](s)(cluster.AddressConfig{Pool: pool, Prefix: netip.PrefixFrom(addr, 24)}.Encode())
+		_, err := s.PutEndpoint(s.Context(), lease.Endpoint{
+			Namespace: s.name, Pod: pod, PodUID: pod, Node: "worker", Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr, Detail: detail}},
+		})
+		s.must(err)
+	}
+	awaitCount := func(want int64) {
+		s.Helper()
+		apitest.Eventually(s, func() string {
+			pool := apitest.Must[*v2beta1.SpiderIPPool](s)(s.Kinds().IPPools().Get(s.Context(), "heir", metav1.GetOptions{}))
+			if n := pool.Status.AllocatedIPCount; n == nil || *n != want {
+				return fmt.Sprintf("the pool has the status %+v, want %d addresses in use", pool.Status, want)
+			}
+			return ""
+		})
+	}
+	s.createPool("heir", s.network)
+	s.createPool("third", s.network)
+	_, err := s.Kinds().IPPools().Patch(s.Context(), "heir", "application/merge-patch+json", []byte(`{"spec": {"ips": ["10.6.1.1-10.6.1.9"]}}`), metav1.PatchOptions{})
+	s.must(err)
+	_, stop := s.startController()
+	awaitCount(0)
+	stop()
+	block := apitest.Must[lease.Block](s)(lease.NewBlock(lease.BlockOf(netip.MustParseAddr(s.network + "1"))))
+	block.Claim(lease.Node{Name: "worker", UID: "worker"}, 0b11110)
+	_, err = s.PutBlock(s.Context(), block)
+	s.must(err)
+	use("a", "3", "first")
+	use("c", "1", "third")
+	s.startController()
+	awaitCount(1)
+	use("b", "4", "second")
+	awaitCount(2)
+	s.must(s.Kinds().IPPools().Delete(s.Context(), "third", metav1.DeleteOptions{}))
+	_, err = s.Kinds().IPPools().Patch(s.Context(), "third", "application/merge-patch+json", []byte(`{"metadata": {"finalizers": null}}`), metav1.PatchOptions{})
+	s.must(err)
+	awaitCount(3)
 }
 
 func thirtyApplications(s *site) {

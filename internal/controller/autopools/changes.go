@@ -107,7 +107,7 @@ func (r *reconciler) poolChanged(pool *v2beta1.SpiderIPPool) {
 }
 
 func (r *reconciler) blockChanged(b *ipblock.Object) {
-	r.enqueueUsage(r.subnetsOverlapping(prefixOf(b))...)
+	r.enqueueUsage(r.subnetsOverlapping(b.Prefix())...)
 }
 
 func (r *reconciler) endpointChanged(e *holder.Endpoint) {

@@ -60,6 +60,8 @@ type site struct {
 	network string
 	// listingTakes is how long the controller waits for a list of all pods, and for one of all endpoints.
 	listingTakes time.Duration
+	// patchTakes is how much later the controller gets the answer to a patch than the event of its watch.
+	patchTakes time.Duration
 }
 
 func newSite(t *testing.T, c *memtest.Cluster) *site {
@@ -107,6 +109,9 @@ func (s *site) startController() (sent *requests, stop func()) {
 			isOfSurvey := r.URL.Path == "/api/v1/pods" || strings.HasSuffix(r.URL.Path, "v2beta1/spiderendpoints")
 			if isOfSurvey && !r.URL.Query().Has("watch") && !clock.Sleep(r.Context(), s.listingTakes, nil) {
 				return nil, context.Cause(r.Context())
+			}
+			if r.Method == http.MethodPatch {
+				defer clock.Sleep(r.Context(), s.patchTakes, nil)
 			}
 			return next.RoundTrip(r)
 		})

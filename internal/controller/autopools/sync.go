@@ -84,6 +84,8 @@ func (s *Syncer) readSubnetAndPools(ctx context.Context, state *subnetplan.State
 		subnet = nil
 	} else if err != nil {
 		return fmt.Errorf("read subnet %s: %w", state.Name, err)
+	} else if state.Subnet == nil || state.Subnet.Spec.Subnet != subnet.Spec.Subnet {
+		return fmt.Errorf("subnet %s has a network whose pools and blocks the state lacks: %w", state.Name, lease.ErrConflict)
 	}
 	var pools []*v2beta1.SpiderIPPool
 	listed := map[string]bool{}

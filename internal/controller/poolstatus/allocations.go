@@ -16,30 +16,34 @@ import (
 
 // allocationsOf returns the pods that use addresses of the pool, according to the caches.
 func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2beta1.Allocation {
-	records, scope := r.cachedBlocksAndEndpoints(pool)
+	records, scope := r.cachedBlocksAndEndpoints(pool, append(r.former.list(r.Caches), pool.Name))
 	return toAllocations(holder.Find(records, holder.PolicyForPoolStatus(scope)))
 }
 
 // isPoolInUse reports whether an address of the pool is used by a pod, or pinned to a pod's name or a virtual
 // machine. A deleted pool keeps its finalizer for as long as that is true.
 func (r *reconciler) isPoolInUse(pool *v2beta1.SpiderIPPool) bool {
-	records, scope := r.cachedBlocksAndEndpoints(pool)
+	records, scope := r.cachedBlocksAndEndpoints(pool, r.poolNamesInEndpoints()) // It must not wait for an event handler.
 	for range holder.Find(records, holder.PolicyForPoolFinalizer(scope)).Holders() {
 		return true
 	}
 	return false
 }
 
+func (r *reconciler) poolNamesInEndpoints() []string {
+	return r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexEndpointsByPool)
+}
+
 // cachedBlocksAndEndpoints returns the cached objects that may show who uses a pool's addresses. These are
-// the pool's IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. The
-// second result limits a search in these objects to the pool.
-func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool) (holder.ClusterObjects, holder.PoolScope) {
+// the pool's IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. Their
+// names are among the given ones. The second result limits a search in these objects to the pool.
+func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool, names []string) (holder.ClusterObjects, holder.PoolScope) {
 	scope := r.holderSearchScope(pool)
 	records := holder.ClusterObjects{EndpointOf: func(h lease.Holder) *holder.Endpoint {
 		e, _ := r.Endpoints.Get(h.Key())
 		return e
 	}}
-	for _, name := range r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexEndpointsByPool) {
+	for _, name := range names {
 		if !scope.IsOtherPool(name) {
 			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexEndpointsByPool, name)...)
 		}
@@ -101,25 +105,9 @@ func (r *reconciler) addressesOnNodeInterfaces(addrs *netipx.IPSet) (onNodes []v
 	return onNodes
 }
 
-// eachBlock calls do for each cached block that may contain an address in addrs.
+// eachBlock calls do for each cached block that contains an address in addrs.
 func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
-	if !fitsInBlocks(addrs, int(r.blockCount.Load())) {
-		for _, key := range r.Blocks.GetStore().ListKeys() {
-			if b, ok := r.Blocks.Get(key); ok {
-				do(b)
-			}
-		}
-		return
+	for _, b := range r.Blocks.Overlapping(addrs.Prefixes()...) {
+		do(b)
 	}
-	for prefix := range ipblock.BlocksOverlapping(addrs) {
-		if b, ok := r.Blocks.Get(lease.Name(prefix)); ok {
-			do(b)
-		}
-	}
-}
-
-// fitsInBlocks reports whether n IPBlocks have room for all addresses in the set. If so, looking up the set's
-// IPBlocks by name is cheaper than scanning all n.
-func fitsInBlocks(set *netipx.IPSet, n int) bool {
-	return v2beta1.Count(set) <= int64(n)*lease.Size
 }

@@ -94,7 +94,7 @@ func TestPoolIsScarceWhenNoAddressIsLeft(t *testing.T) {
 			}
 			blocks[lease.BlockOf(at(i))] |= 1 << lease.Offset(at(i))
 		}
-		got := allLeasedOrPinned(addrs, len(blocks), func(p netip.Prefix) lease.Set { return blocks[p] })
+		got := allLeasedOrPinned(addrs, func(p netip.Prefix) lease.Set { return blocks[p] })
 		if got == left {
 			t.Fatalf("%v with %v: scarce %v, want %v", items, blocks, got, !left)
 		}
@@ -110,15 +110,21 @@ func TestHugeOrEmptyPoolIsNotScarce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken := func(netip.Prefix) lease.Set { return 1<<lease.Size - 1 }
-	if allLeasedOrPinned(huge, 1000, taken) {
+	asked := 0
+	taken := func(netip.Prefix) lease.Set {
+		if asked++; asked > 1000 {
+			return 0
+		}
+		return 1<<lease.Size - 1
+	}
+	if allLeasedOrPinned(huge, taken) || asked != 1001 {
 		t.Error("a pool of 2^64 addresses is scarce after 1000 blocks")
 	}
 	none, err := v2beta1.ParseRanges(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if allLeasedOrPinned(none, 1000, taken) {
+	if allLeasedOrPinned(none, taken) {
 		t.Error("a pool without addresses asks agents to yield")
 	}
 }

@@ -73,7 +73,7 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
 	}
-	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), int(r.blockCount.Load()), r.leasedOrPinnedInBlock) {
+	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), r.leasedOrPinnedInBlock) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
 		if withheld := r.countUnreleasedAddresses(addrs).String(); withheld != "" {
@@ -95,6 +95,9 @@ func (r *reconciler) isNodeResponsive(name string) bool {
 // the numbering of nodes. The node's number selects its part of such a pool, and may now be missing or equal
 // to another node's number.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
+	if was == nil {
+		r.countNodes()
+	}
 	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
 	if relabeled {
 		r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
@@ -111,9 +114,9 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 }
 
 // allLeasedOrPinned reports whether addrs is not empty and every address in it is leased or pinned.
-// blockCount is the number of existing IPBlocks. taken returns the leased or pinned addresses of one IPBlock.
-func allLeasedOrPinned(addrs *netipx.IPSet, blockCount int, taken func(netip.Prefix) lease.Set) bool {
-	if !fitsInBlocks(addrs, blockCount) || len(addrs.Ranges()) == 0 {
+// taken returns the leased or pinned addresses of one IPBlock. The search ends at the first free address.
+func allLeasedOrPinned(addrs *netipx.IPSet, taken func(netip.Prefix) lease.Set) bool {
+	if len(addrs.Ranges()) == 0 {
 		return false
 	}
 	for p := range ipblock.BlocksOverlapping(addrs) {
@@ -132,9 +135,8 @@ func allLeasedOrPinned(addrs *netipx.IPSet, blockCount int, taken func(netip.Pre
 func (r *reconciler) withoutReservedIPs(addrs *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(addrs)
-	for _, key := range r.reservedIPs.GetStore().ListKeys() {
-		reserved, ok := r.reservedIPs.Get(key)
-		if !ok || reserved.DeletionTimestamp != nil {
+	for _, reserved := range r.reservedIPs.Overlapping(addrs.Prefixes()...) {
+		if reserved.DeletionTimestamp != nil {
 			continue
 		}
 		// An invalid SpiderReservedIP excludes nothing. The agents report it.

@@ -2,7 +2,6 @@ package poolstatus
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 )
 
 // maxListedConflicts is how many violated rules the Conflicting condition lists.
@@ -26,15 +26,25 @@ type cachedConflictMessage struct {
 // poolChanged queues a pool. If its spec has changed, it also queues the pools that may overlap it.
 func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 	if was == nil || was.UID != is.UID || was.Generation != is.Generation {
+		// A listing of pods serves all specs with the same addresses that a pool has before its survey. So the defaults
+		// of a new pool call for no further listing.
+		isDue := was != nil && was.UID == is.UID && haveSameAddresses(&was.Spec, &is.Spec) && !r.surveyor.NeedsNoFirstSurvey(was)
 		r.mu.Lock()
-		r.specSeenAt[is.Name] = time.Now()
+		if r.specSeenAt[is.Name] = time.Now(); !isDue {
+			r.surveyDueSince[is.Name] = time.Now()
+		}
 		delete(r.poolsToRecreate, is.Name)
 		r.mu.Unlock()
-		subnet, _ := is.Spec.Prefix() // An invalid subnet overlaps nothing.
-		r.subnets.setSubnet(is.Name, subnet)
 		r.enqueuePoolsWithOverlappingSubnet(is)
 	}
 	r.enqueue(is.Name)
+}
+
+// haveSameAddresses reports whether two specs are valid, and have the same addresses.
+func haveSameAddresses(x, y *v2beta1.IPPoolSpec) bool {
+	ofX, errX := x.Addresses()
+	ofY, errY := y.Addresses()
+	return errX == nil && errY == nil && ofX.Equal(ofY)
 }
 
 func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
@@ -44,13 +54,14 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
+	delete(r.surveyDueSince, was.Name)
 	if canceled {
 		r.poolsToRecreate[was.Name] = was
 	}
 	r.mu.Unlock()
 	r.surveyor.ForgetPool(was.Name)
 	r.poolDefaults.forgetDeletedObject(was.Name)
-	r.subnets.setSubnet(was.Name, netip.Prefix{})
+	r.former.consider(r.Caches, was.Name)
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
 	r.enqueuePoolsWithOverlappingSubnet(was)
 }
@@ -84,8 +95,8 @@ func (r *reconciler) poolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) []v2
 		return nil
 	}
 	var near []v2beta1.SpiderIPPool
-	for _, name := range r.subnets.overlappingPools(subnet) {
-		if p, ok := r.pools.Get(name); ok && name != pool.Name {
+	for _, p := range r.pools.Overlapping(subnet) {
+		if p.Name != pool.Name {
 			near = append(near, *p)
 		}
 	}
@@ -116,10 +127,7 @@ func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
 	for _, p := range append(slices.Clone(near), *pool) {
 		fmt.Fprint(&key, p.UID, " ", p.Generation, " ", p.DeletionTimestamp != nil, ";")
 	}
-	subnets := slices.DeleteFunc(r.Subnets.All(), func(s *v2beta1.SpiderSubnet) bool {
-		return !admission.NetworksOverlap(s.Spec.Subnet, pool.Spec.Subnet)
-	})
-	slices.SortFunc(subnets, func(x, y *v2beta1.SpiderSubnet) int { return strings.Compare(x.Name, y.Name) })
+	subnets := r.Subnets.Overlapping(reconcile.ParseNetwork(pool.Spec.Subnet)...)
 	for _, s := range subnets {
 		fmt.Fprint(&key, s.UID, " ", s.Generation, " ", s.Name == pool.Labels[application.LabelSubnet], ";")
 	}

@@ -133,16 +133,22 @@ func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Ope
 	return append(missing, admission.RoutedAnnotationPatch(pool))
 }
 
-// reservedIPChanged queues a SpiderReservedIP for defaulting. It also queues all pools, because a reservation
-// changes which of their addresses are available.
-func (r *reconciler) reservedIPChanged(_, is *v2beta1.SpiderReservedIP) {
-	r.enqueueAllPools()
+// reservedIPChanged queues a SpiderReservedIP for defaulting, and the pools whose addresses it concerns.
+func (r *reconciler) reservedIPChanged(was, is *v2beta1.SpiderReservedIP) {
+	r.enqueuePoolsOfReservation(was)
+	r.enqueuePoolsOfReservation(is)
 	r.reservedQueue.Add(is.Name)
 }
 
 func (r *reconciler) reservedIPDeleted(was *v2beta1.SpiderReservedIP) {
 	r.reservedDefaults.forgetDeletedObject(was.Name)
-	r.enqueueAllPools()
+	r.enqueuePoolsOfReservation(was)
+}
+
+func (r *reconciler) enqueuePoolsOfReservation(reserved *v2beta1.SpiderReservedIP) {
+	for _, pool := range r.pools.Overlapping(reconcile.ReservedNetworks(reserved)...) {
+		r.enqueue(pool.Name)
+	}
 }
 
 func (r *reconciler) applyReservedIPDefaults(ctx context.Context, name string) (again bool, err error) {

@@ -14,8 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -34,11 +36,14 @@ type pacedPool struct {
 func runPacedPool(t *testing.T, play func(*pacedPool)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pacedPool{t: t, reconciler: &reconciler{
-			pools: watch.New[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList](nil, &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{}),
-			queue: reconcile.NewQueue[string](""), subnets: newSubnetIndex(),
-			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{},
+			pools: watch.New[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList](nil, &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
+				Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
+			}),
+			queue: reconcile.NewQueue[string](""), surveyor: survey.New(nil, identity.AddressKeepingRules{}),
+			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, surveyDueSince: map[string]time.Time{},
 			writePacers: map[string]writePacer{}, addressesByPool: map[string]parsedPoolAddresses{},
 		}}
+		p.Caches = &reconcile.Caches{Pools: p.pools}
 		p.pool = &v2beta1.SpiderIPPool{
 			ObjectMeta: metav1.ObjectMeta{Name: "lan", Generation: 1},
 			Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.200"}},

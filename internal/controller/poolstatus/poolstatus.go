@@ -12,6 +12,7 @@
 package poolstatus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +85,7 @@ type reconciler struct {
 	reservedIPs watch.Informer[*v2beta1.SpiderReservedIP]
 	queue       reconcile.Queue[string]
 	log         *slog.Logger
-	subnets     *subnetIndex
+	former      formerPools
 	surveyor    *survey.Surveyor
 	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
 	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
@@ -100,9 +101,8 @@ type reconciler struct {
 	// when Spiderpool's CRD is installed.
 	warnConditionsDropped sync.Once
 
-	// blockCount is the number of cached IPBlocks. It is tracked here because the informer's cache can only
-	// be counted by copying it.
-	blockCount atomic.Int64
+	// nodeCount is the number of cached Nodes. The informer's cache can only be counted by copying it.
+	nodeCount atomic.Int64
 	// nodeNumberingQueue triggers labelNodesWithNumbers. The queue has a single key, which is added when a
 	// node may need the number label that selects its part of a pool with spec.perNode.
 	nodeNumberingQueue reconcile.Queue[struct{}]
@@ -117,8 +117,9 @@ type reconciler struct {
 	// addressesByPool caches the addresses of each pool, and conflicts caches its rule violations.
 	addressesByPool map[string]parsedPoolAddresses
 	conflicts       map[string]cachedConflictMessage
-	// specSeenAt is when each pool was first seen with its current spec.
-	specSeenAt map[string]time.Time
+	// specSeenAt is when each pool was first seen with its current spec. surveyDueSince is when the change was seen
+	// that calls for its next survey.
+	specSeenAt, surveyDueSince map[string]time.Time
 	// waitingPods is the number of pods that wait for an address, by pool.
 	waitingPods map[string]int64
 	// lastNodeNumbering is when labelNodesWithNumbers last began.
@@ -157,7 +158,6 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		reservedIPs: caches.ReservedIPs,
 		queue:       reconcile.NewQueue[string]("pools"),
 		log:         log,
-		subnets:     newSubnetIndex(),
 		surveyor:    surveyor,
 
 		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
@@ -173,6 +173,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		addressesByPool: make(map[string]parsedPoolAddresses),
 		conflicts:       make(map[string]cachedConflictMessage),
 		specSeenAt:      make(map[string]time.Time),
+		surveyDueSince:  make(map[string]time.Time),
 		lastSeenNumbers: make(map[string]int),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
@@ -220,8 +221,12 @@ func (r *reconciler) addEventHandlers() error {
 	if err := r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
 		return err
 	}
-	return r.Blocks.On(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
+	r.countNodes()
+	r.former.consider(r.Caches, r.poolNamesInEndpoints()...)
+	return r.Blocks.OnChange(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
 }
+
+func (r *reconciler) countNodes() { r.nodeCount.Store(int64(len(r.Nodes.GetStore().ListKeys()))) }
 
 func (r *reconciler) enqueueAllPools() {
 	for _, name := range r.pools.GetStore().ListKeys() {
@@ -232,6 +237,9 @@ func (r *reconciler) enqueueAllPools() {
 // endpointChanged queues the pools that have addresses of a SpiderEndpoint. The old version is nil for a new
 // SpiderEndpoint, and the new version is nil for a deleted one.
 func (r *reconciler) endpointChanged(was, is *holder.Endpoint) {
+	if is != nil {
+		r.former.consider(r.Caches, is.Pools()...)
+	}
 	enqueue := r.enqueueAllocationChange
 	if was != nil && is != nil && slices.EqualFunc(was.Evidence, is.Evidence, isSameAllocation) {
 		enqueue = r.enqueue
@@ -258,7 +266,9 @@ func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []st
 				pools = append(pools, c.Pool)
 				continue
 			}
-			pools = append(pools, r.subnets.overlappingPools(netip.PrefixFrom(c.Addr, c.Addr.BitLen()))...)
+			for _, pool := range r.pools.Overlapping(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
+				pools = append(pools, pool.Name)
+			}
 		}
 	}
 	slices.Sort(pools)
@@ -268,25 +278,11 @@ func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []st
 // blockChanged queues the pools that have addresses in an IPBlock. The old version is nil for a new IPBlock,
 // and the new version is nil for a deleted IPBlock.
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
-	b := is
-	switch {
-	case was == nil:
-		r.blockCount.Add(1)
-	case is == nil:
-		r.blockCount.Add(-1)
-		b = was
-	case was.Block.Equal(&is.Block) && was.Routed == is.Routed && (was.Err == nil) == (is.Err == nil):
+	if was != nil && is != nil && was.Block.Equal(&is.Block) && was.Routed == is.Routed && (was.Err == nil) == (is.Err == nil) {
 		return
 	}
-	prefix, err := lease.ParseName(b.Name)
-	if err != nil {
-		return
-	}
-	for _, name := range r.subnets.overlappingPools(prefix) {
-		pool, ok := r.pools.Get(name)
-		if !ok {
-			continue
-		}
+	prefix := cmp.Or(is, was).Prefix()
+	for _, pool := range r.pools.Overlapping(prefix) {
 		addrs, err := r.poolAddresses(pool)
 		switch {
 		case err != nil || !addrs.OverlapsPrefix(prefix):
@@ -364,14 +360,14 @@ func (r *reconciler) surveyExistingPodAddresses(ctx context.Context, pool *v2bet
 		return nil
 	}
 	r.mu.Lock()
-	seen := r.specSeenAt[pool.Name]
+	seen := r.surveyDueSince[pool.Name]
 	r.mu.Unlock()
 	return r.surveyor.SurveyPool(ctx, pool, seen)
 }
 
 // updateStatus computes a pool's status, and writes it if it has changed.
 func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
-	next, agents := pool.DeepCopy(), len(r.Nodes.GetStore().ListKeys())
+	next, agents := pool.DeepCopy(), int(r.nodeCount.Load())
 	if err := r.setStatus(next, allocatedIPsByteLimit(agents)); err != nil {
 		return err
 	}

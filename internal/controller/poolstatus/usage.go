@@ -56,11 +56,7 @@ func (u *addressUsageCounter) decrementFreeOrReserved(addr netip.Addr) {
 // countBlockAddresses counts the leased and pinned addresses of a block. An address on a node's own interface
 // does not count as part of the pool. A reserved address stays reserved even if a node leases it.
 func (u *addressUsageCounter) countBlockAddresses(b *ipblock.Object) {
-	prefix := b.Block.Prefix()
-	if b.Err != nil {
-		prefix, _ = lease.ParseName(b.Name) // An invalid block decodes as empty, so the prefix comes from its name.
-	}
-	taken := b.LeasedOrPinned()
+	prefix, taken := b.Prefix(), b.LeasedOrPinned()
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
 		if !taken.Has(lease.Offset(addr)) || !u.all.Contains(addr) {
 			continue

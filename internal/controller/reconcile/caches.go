@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -47,7 +48,8 @@ const (
 )
 
 // Caches holds the informers that several reconcilers share. They run only in the leader: no other process
-// watches all objects of a kind.
+// watches all objects of a kind. Those of blocks, nodes, pools, reservations and subnets find objects by their addresses,
+// with [watch.Informer.Overlapping].
 type Caches struct {
 	Blocks       watch.Informer[*ipblock.Object]
 	Endpoints    watch.Informer[*holder.Endpoint]
@@ -75,13 +77,18 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 			}}),
 		StatefulSets: watch.NewDecodingInformer(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{}, decodeStatefulSet,
 			watch.Options[*StatefulSet]{Resync: interval}),
-		Nodes: NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
-		Pools: NewCache(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, cache.TypedIndexers[*v2beta1.SpiderIPPool]{
-			application.PoolIndex: application.IndexPool, IndexAutomaticPoolsBySubnet: subnetOfAutomaticPool,
+		Nodes: watch.New(c.Kube().Nodes(), &corev1.Node{}, watch.Options[*corev1.Node]{Resync: defaultResyncPeriod, Networks: addressesOfNode}),
+		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
+			Resync: defaultResyncPeriod, Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return ParseNetwork(p.Spec.Subnet) },
+			Indexers: cache.TypedIndexers[*v2beta1.SpiderIPPool]{application.PoolIndex: application.IndexPool, IndexAutomaticPoolsBySubnet: subnetOfAutomaticPool},
 		}),
-		ReservedIPs: NewCache(c.Kinds().ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
-		Subnets:     NewCache(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, nil),
-		Events:      kube.NewEventRecorder(ctx, c.Kube(), ""),
+		ReservedIPs: watch.New(c.Kinds().ReservedIPs(), &v2beta1.SpiderReservedIP{}, watch.Options[*v2beta1.SpiderReservedIP]{
+			Resync: defaultResyncPeriod, Networks: ReservedNetworks,
+		}),
+		Subnets: watch.New(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, watch.Options[*v2beta1.SpiderSubnet]{
+			Resync: defaultResyncPeriod, Networks: func(s *v2beta1.SpiderSubnet) []netip.Prefix { return ParseNetwork(s.Spec.Subnet) },
+		}),
+		Events: kube.NewEventRecorder(ctx, c.Kube(), ""),
 	}
 }
 
@@ -111,11 +118,38 @@ func NewSlimCache[T watch.Object, L runtime.Object](client watch.Client[L], exam
 // its resync period.
 func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Duration) watch.Informer[*ipblock.Object] {
 	return watch.NewDecodingInformer(client, &v1alpha1.IPBlock{}, ipblock.DecodeForCache, watch.Options[*ipblock.Object]{
-		Resync: interval, Indexers: cache.TypedIndexers[*ipblock.Object]{
+		Resync: interval, Networks: func(b *ipblock.Object) []netip.Prefix { return []netip.Prefix{b.Prefix()} },
+		Indexers: cache.TypedIndexers[*ipblock.Object]{
 			IndexBlocksByStatefulSet: pinnedStatefulSets,
 			IndexBlocksByPod:         pinnedPods,
 			IndexBlocksByNodeUID:     leasingNodeUIDs,
 		}})
+}
+
+// ParseNetwork returns the network in the spec of a pool or a SpiderSubnet, or none if the text is invalid.
+func ParseNetwork(subnet string) []netip.Prefix {
+	if network, err := netip.ParsePrefix(subnet); err == nil {
+		return []netip.Prefix{network.Masked()}
+	}
+	return nil
+}
+
+// ReservedNetworks returns the addresses of the valid items of a reservation, which may be nil.
+func ReservedNetworks(r *v2beta1.SpiderReservedIP) []netip.Prefix {
+	if r == nil {
+		return nil
+	}
+	addrs, _ := r.Spec.Addresses()
+	return addrs.Prefixes()
+}
+
+func addressesOfNode(node *corev1.Node) (networks []netip.Prefix) {
+	for _, a := range node.Status.Addresses {
+		if addr, err := netip.ParseAddr(a.Address); err == nil {
+			networks = append(networks, netip.PrefixFrom(addr, addr.BitLen()))
+		}
+	}
+	return networks
 }
 
 func indexIfRequesting(e *holder.Endpoint) ([]string, error) {

@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -54,7 +53,7 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 	err := errors.Join(
 		r.Subnets.On(r.subnetChanged, r.enqueueNetworkOf),
 		r.Pools.On(r.poolChanged, r.enqueueSubnetsOfPool),
-		r.ReservedIPs.On(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAllSubnets() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAllSubnets() }),
+		r.ReservedIPs.On(r.reservationChanged, func(was *v2beta1.SpiderReservedIP) { r.reservationChanged(was, nil) }),
 	)
 	if err != nil {
 		log.Error("cannot begin", "err", err)
@@ -122,27 +121,22 @@ func (r *reconciler) enqueueSubnetsOfPool(p *v2beta1.SpiderIPPool) {
 	}
 }
 
-func (r *reconciler) enqueueAllSubnets() {
-	for _, name := range r.Subnets.GetStore().ListKeys() {
-		r.subnetQueue.Add(name)
+func (r *reconciler) reservationChanged(was, is *v2beta1.SpiderReservedIP) {
+	for _, s := range r.Subnets.Overlapping(append(reconcile.ReservedNetworks(was), reconcile.ReservedNetworks(is)...)...) {
+		r.subnetQueue.Add(s.Name)
 	}
 }
 
 // subnetsInNetwork returns the cached SpiderSubnets that overlap a network, ordered by name.
 func (r *reconciler) subnetsInNetwork(network string) []*v2beta1.SpiderSubnet {
-	found := slices.DeleteFunc(r.Subnets.All(), func(s *v2beta1.SpiderSubnet) bool { return !admission.NetworksOverlap(s.Spec.Subnet, network) })
-	slices.SortFunc(found, func(x, y *v2beta1.SpiderSubnet) int { return strings.Compare(x.Name, y.Name) })
-	return found
+	return r.Subnets.Overlapping(reconcile.ParseNetwork(network)...)
 }
 
 // poolsInNetwork returns the cached pools that overlap a network, ordered by name.
 func (r *reconciler) poolsInNetwork(network string) (found []v2beta1.SpiderIPPool) {
-	for _, p := range r.Pools.All() {
-		if admission.NetworksOverlap(p.Spec.Subnet, network) {
-			found = append(found, *p)
-		}
+	for _, p := range r.Pools.Overlapping(reconcile.ParseNetwork(network)...) {
+		found = append(found, *p)
 	}
-	slices.SortFunc(found, func(x, y v2beta1.SpiderIPPool) int { return strings.Compare(x.Name, y.Name) })
 	return found
 }
 
@@ -207,7 +201,7 @@ func (r *reconciler) updateStatus(ctx context.Context, s *v2beta1.SpiderSubnet, 
 	others := r.subnetsInNetwork(s.Spec.Subnet)
 	d := divide(s, others, pools)
 	if d.specErr == nil {
-		r.metrics.SetSubnetCounts(s.Name, d.countByState(r.ReservedIPs.All()))
+		r.metrics.SetSubnetCounts(s.Name, d.countByState(r.ReservedIPs.Overlapping(reconcile.ParseNetwork(s.Spec.Subnet)...)))
 	} else {
 		r.metrics.ForgetSubnet(s.Name)
 	}

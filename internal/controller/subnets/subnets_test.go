@@ -18,12 +18,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
@@ -118,12 +118,8 @@ func startRecorder(t *testing.T, s *v2beta1.SpiderSubnet) *recorder {
 		r.requests = append(r.requests, q.Method+" "+body.String())
 		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader("{}"))}, nil
 	})}
-	kinds := apitest.Must[*crds.Clients](t)(crds.NewClients(&rest.Config{QPS: -1}, client))
-	r.reconciler = newReconciler(kinds, admission.Rules{}, metrics.NewCluster(false), &reconcile.Caches{
-		Subnets:     reconcile.NewCache(kinds.Subnets(), &v2beta1.SpiderSubnet{}, nil),
-		Pools:       reconcile.NewCache(kinds.IPPools(), &v2beta1.SpiderIPPool{}, nil),
-		ReservedIPs: reconcile.NewCache(kinds.ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
-	})
+	api := apitest.Must[*cluster.Client](t)(cluster.New(&rest.Config{QPS: -1}, client))
+	r.reconciler = newReconciler(api.Kinds(), admission.Rules{}, metrics.NewCluster(false), reconcile.NewCaches(t.Context(), api, 0))
 	if err := r.Subnets.GetStore().Add(s); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,8 @@
 package ipblock
 
 import (
+	"net/netip"
+
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
@@ -40,6 +42,15 @@ func (o *Object) DeepCopyObject() runtime.Object {
 	c := *o
 	c.Block = o.Block.Clone()
 	return &c
+}
+
+// Prefix returns the addresses of the block, even if its spec is invalid. It is the zero Prefix if the name is invalid too.
+func (o *Object) Prefix() netip.Prefix {
+	if o.Err == nil {
+		return o.Block.Prefix()
+	}
+	prefix, _ := lease.ParseName(o.Name)
+	return prefix
 }
 
 // Empty reports whether the block has neither leases nor pins.

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"net/netip"
 	"reflect"
 	"sync/atomic"
 
@@ -15,6 +16,8 @@ import (
 type guardedInformer[T Object] struct {
 	cache.TypedSharedIndexInformer[T]
 	guard atomic.Pointer[panics.Guard]
+	// networksOf is [Options.Networks].
+	networksOf func(T) []netip.Prefix
 }
 
 // RunWithContext fills and updates the cache until ctx ends.

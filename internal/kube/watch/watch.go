@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -52,6 +53,8 @@ type Options[T Object] struct {
 	Resync time.Duration
 	// Indexers define the indexes that [Informer.By] can query.
 	Indexers cache.TypedIndexers[T]
+	// Networks returns the networks by which [Informer.Overlapping] finds an object.
+	Networks func(T) []netip.Prefix
 }
 
 // Informer is a cache of one kind. [Informer.RunWithContext] fills and updates it.
@@ -67,7 +70,7 @@ func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) 
 // NewDecodingInformer returns a cache that stores decode(object) for each object that the client lists.
 // decode must preserve the object's name, namespace and resourceVersion. [Decode] says what is stored if it panics.
 func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
-	informer := &guardedInformer[T]{}
+	informer := &guardedInformer[T]{networksOf: o.Networks}
 	transform := func(object any) (any, error) {
 		stored, ok := object.(S)
 		if !ok { // The object is already decoded.
@@ -85,6 +88,9 @@ func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], exampl
 	informer.TypedSharedIndexInformer = cache.NewTypedSharedIndexInformer[T](untyped)
 	_ = informer.AddTypedIndexers(o.Indexers) // A new informer has no index whose name could conflict.
 	_ = untyped.SetTransform(transform)       // This fails only if the informer is already running.
+	if o.Networks != nil {
+		_ = informer.AddTypedIndexers(indexNetworks(o.Networks))
+	}
 	return Informer[T]{informer}
 }
 

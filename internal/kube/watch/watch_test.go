@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -76,4 +77,44 @@ func TestHandlerOfAnInformerThatHasEndedIsNoError(t *testing.T) {
 	if err := pods.On(func(_, _ *corev1.Pod) {}, func(*corev1.Pod) {}); err != nil {
 		t.Error(err)
 	}
+}
+
+// onePod is the client of an API server that has the pod "cached", and then sends the events of a watch.
+type onePod struct{ events *watch.FakeWatcher }
+
+func (onePod) List(context.Context, metav1.ListOptions) (*corev1.PodList, error) {
+	return &corev1.PodList{Items: []corev1.Pod{*podNamed("cached")}}, nil
+}
+
+func (c onePod) Watch(_ context.Context, o metav1.ListOptions) (watch.Interface, error) {
+	if o.SendInitialEvents != nil {
+		return nil, errors.New("this server streams no lists")
+	}
+	return c.events, nil
+}
+
+func podNamed(name string) *corev1.Pod {
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: "1"}}
+}
+
+func TestOnlyOnHandsOverTheCachedObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := onePod{watch.NewFake()}
+		pods := New(client, &corev1.Pod{}, Options[*corev1.Pod]{})
+		go pods.RunWithContext(t.Context())
+		WaitForCacheSync(t.Context(), pods)
+		var all, changes []string
+		noteIn := func(names *[]string) func(_, _ *corev1.Pod) {
+			return func(_, is *corev1.Pod) { *names = append(*names, is.Name) }
+		}
+		if err := errors.Join(pods.On(noteIn(&all), nil), pods.OnChange(noteIn(&changes), nil)); err != nil {
+			t.Fatal(err)
+		}
+		client.events.Add(podNamed("new"))
+		client.events.Modify(podNamed("cached"))
+		synctest.Wait()
+		if !slices.Equal(all, []string{"cached", "new", "cached"}) || !slices.Equal(changes, all[1:]) {
+			t.Errorf("On has got %v, and OnChange %v", all, changes)
+		}
+	})
 }
