@@ -155,9 +155,12 @@ func (l *lab) pollInterval() time.Duration {
 	return time.Duration(len(l.tenants)) * 10 * time.Millisecond
 }
 
-// await repeats a check at an interval until it passes. It gives up after half a minute and a second for each tenant.
+// patience is half a minute, and a second for each tenant.
+func (l *lab) patience() time.Duration { return time.Duration(30+len(l.tenants)) * time.Second }
+
+// await repeats a check at an interval until it passes. It gives up after [lab.patience].
 func (l *lab) await(ctx context.Context, claim string, interval time.Duration, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(30+len(l.tenants))*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, l.patience())
 	defer cancel()
 	for {
 		err := check()

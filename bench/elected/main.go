@@ -5,6 +5,7 @@
 //	lab.go       the API server, with the chart's settings and webhooks
 //	program.go   a controller's process, and what it has used
 //	phases.go    what is measured, and how each phase proves that the work was done
+//	yardstick.go a linear job, which shows how the machine's speed depends on the size
 //	report.go    the table, and the limit for its growth
 package main
 

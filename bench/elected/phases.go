@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -39,6 +41,7 @@ func measure(ctx context.Context, o *options, dir string, pods int) (figures, er
 	}{
 		{"the API server starts", m.open},
 		{"the cluster is filled", func(ctx context.Context) error { return m.fill(ctx, pods) }},
+		{"yardstick", m.measureYardstick},
 		{"start", m.start},
 		{"change of leader", m.changeLeader},
 		{"scale-downs", m.scaleDowns},
@@ -61,7 +64,7 @@ func measure(ctx context.Context, o *options, dir string, pods int) (figures, er
 // work runs a phase, and waits until the leader is quiet. It records the time that the phase itself took, and what the
 // leader has used since before.
 func (m *measurement) work(ctx context.Context, name, until string, before usage, phase func() error) error {
-	began := time.Now()
+	began, first := time.Now(), len(m.all)
 	if err := phase(); err != nil {
 		return err
 	}
@@ -69,6 +72,8 @@ func (m *measurement) work(ctx context.Context, name, until string, before usage
 	after, err := m.awaitQuiet(ctx, m.leader)
 	m.add(name+": processor time", seconds, after.cpu-before.cpu)
 	m.add(name+": requests", count, float64(after.requests-before.requests))
+	m.add(name+": allocations", allocated, (after.allocated-before.allocated)/(1<<20))
+	m.shareListings(first, int(math.Round(float64(after.podPages-before.podPages)*kube.ListPageSize/float64(m.pods+kube.ListPageSize))))
 	return err
 }
 

@@ -48,9 +48,10 @@ func (p *program) stop() error {
 
 // usage is what a program has used since its start.
 type usage struct {
-	at       time.Time
-	cpu      float64
-	requests int
+	at             time.Time
+	cpu, allocated float64
+	// podPages are those of the requests that list pods.
+	requests, podPages int
 }
 
 // used reads the program's usage. The election does not count, and neither do watches, which it renews all the time.
@@ -59,11 +60,18 @@ func (p *program) used(ctx context.Context) (u usage, err error) {
 	if u.cpu, err = process.CPUSeconds([]int{p.PID()}); err != nil {
 		return u, fmt.Errorf("%w: %s", err, p.Tail())
 	}
-	return u, driver.ForEachRequestCount(ctx, p.http, func(_, verb, resource string, n int) {
+	if u.allocated, err = driver.AllocatedBytes(ctx, p.http); err != nil {
+		return u, err
+	}
+	err = driver.ForEachRequestCount(ctx, p.http, func(_, verb, resource string, n int) {
 		if resource != "leases" && verb != "watch" {
 			u.requests += n
 		}
+		if resource == "pods" && verb == "list" {
+			u.podPages += n
+		}
 	})
+	return u, err
 }
 
 // A program is quiet if for quietTime it sends no request, and uses less than quietCPU, most of it for the metrics that

@@ -22,17 +22,25 @@ const (
 	seconds kind = iota
 	milliseconds
 	mebibytes
+	allocated
 	count
+	// yardstick is a time of [measurement.measureYardstick].
+	yardstick
 )
 
 func (k kind) unit() unit {
-	return [...]unit{seconds: {" in s", 1, 0.2}, milliseconds: {" in ms", 0, 5}, mebibytes: {" in MiB", 0, 1}, count: {"", 0, 10}}[k]
+	return [...]unit{
+		seconds: {" in s", 1, 0.2}, milliseconds: {" in ms", 0, 5}, yardstick: {" in s", 1, 0.2},
+		mebibytes: {" in MiB", 0, 1}, allocated: {" in MiB", 0, 10}, count: {"", 0, 10},
+	}[k]
 }
 
 type figure struct {
 	name string
-	unit
+	kind
 	value float64
+	// listings is how often the phase has listed all pods.
+	listings int
 }
 
 // figures are those of one cluster, in the order of the phases.
@@ -42,7 +50,14 @@ type figures struct {
 }
 
 func (f *figures) add(name string, k kind, value float64) {
-	f.all = append(f.all, figure{name + k.unit().name, k.unit(), value})
+	f.all = append(f.all, figure{name: name + k.unit().name, kind: k, value: value})
+}
+
+// shareListings notes how often the phase that has added the figures from the index first on has listed all pods.
+func (f *figures) shareListings(first, listings int) {
+	for i := first; i < len(f.all); i++ {
+		f.all[i].listings = listings
+	}
 }
 
 // report has the figures of each cluster, the smallest first.
@@ -68,22 +83,51 @@ func (r report) print(out io.Writer) error {
 		return fmt.Sprintf("%d, %d, %d", tenants*nodesPerTenant, tenants*setsPerTenant, tenants*poolsPerTenant)
 	})
 	for i, first := range r[0].all {
-		row(first.name, func(f figures) string { return fmt.Sprintf("%.*f", first.decimals, f.all[i].value) })
+		row(first.name, func(f figures) string { return f.all[i].String() })
 	}
 	return w.Flush()
 }
 
-// tolerance is by how much two measurements of one time differ on a shared machine.
-const tolerance = 1.25
+func (f figure) String() string {
+	text := fmt.Sprintf("%.*f", f.unit().decimals, f.value)
+	if f.listings > 0 && f.kind == count {
+		text += fmt.Sprintf(" (listings: %d)", f.listings)
+	}
+	return text
+}
 
-// judge returns an error for each figure that grows faster than the cluster.
+// growthTo returns how many times a figure grows. Whether pools that come together share one listing of all pods or
+// two is a matter of timing, so a phase with listings counts for each.
+func (f figure) growthTo(large figure) float64 {
+	return large.value / float64(max(large.listings, 1)) / max(f.value/float64(max(f.listings, 1)), f.unit().noise)
+}
+
+const (
+	// tolerance is by how much two measurements of one figure differ on a shared machine.
+	tolerance = 1.25
+	// mostListings is how often a phase may list all pods.
+	mostListings = 2
+)
+
+// judge returns an error for each figure that grows faster than the cluster. A time may grow as fast as the yardstick.
 func (r report) judge() (err error) {
 	for i := 1; i < len(r); i++ {
 		small, large := r[i-1], r[i]
-		allowed := float64(large.pods) / float64(small.pods)
-		for j, f := range large.all {
-			if growth := f.value / max(small.all[j].value, f.noise); growth > allowed*tolerance {
-				err = errors.Join(err, fmt.Errorf("%s: %.1f times as much for %g times the pods (%d)", f.name, growth, allowed, large.pods))
+		ofCluster := float64(large.pods) / float64(small.pods)
+		ofTimes := ofCluster
+		for j, f := range large.all { // The yardstick comes first.
+			growth, allowed := small.all[j].growthTo(f), ofCluster
+			if f.kind == yardstick {
+				ofTimes = max(ofTimes, growth)
+				continue
+			} else if f.kind == seconds || f.kind == milliseconds {
+				allowed = ofTimes
+			}
+			if growth > allowed*tolerance {
+				err = errors.Join(err, fmt.Errorf("%s: %.1f times as much for %g times the pods (%d)", f.name, growth, ofCluster, large.pods))
+			}
+			if f.kind == count && f.listings > mostListings {
+				err = errors.Join(err, fmt.Errorf("%s: %d listings of all pods (%d)", f.name, f.listings, large.pods))
 			}
 		}
 	}

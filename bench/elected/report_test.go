@@ -22,6 +22,34 @@ func TestFigureThatGrowsFasterThanTheClusterFails(t *testing.T) {
 	}
 }
 
+func TestOnlyTimesMayGrowAsFastAsTheYardstick(t *testing.T) {
+	for k, passes := range map[kind]bool{seconds: true, milliseconds: true, allocated: false, mebibytes: false, count: false} {
+		size := func(pods int, value float64) figures {
+			f := figures{pods: pods}
+			f.add("yardstick", yardstick, value)
+			f.add("figure", k, value)
+			return f
+		}
+		if err := (report{size(1500, 100), size(15_000, 1500)}).judge(); (err == nil) != passes {
+			t.Errorf("a figure%s that grows 15 times is judged %v", k.unit().name, err)
+		}
+	}
+}
+
+func TestPhaseMayListAllPodsTwice(t *testing.T) {
+	size := func(pods, listings int) figures {
+		f := figures{pods: pods}
+		f.add("requests", count, float64(pods*listings))
+		f.shareListings(0, listings)
+		return f
+	}
+	for listings, passes := range map[int]bool{2: true, 3: false} {
+		if err := (report{size(1500, 1), size(15_000, listings)}).judge(); (err == nil) != passes {
+			t.Errorf("%d listings are judged %v", listings, err)
+		}
+	}
+}
+
 func TestLargestClusterHasTheSizeThatTheManualNames(t *testing.T) {
 	var text strings.Builder
 	if err := (report{{pods: 150_000}}).print(&text); err != nil || !strings.Contains(text.String(), "5000, 10000, 1000") {

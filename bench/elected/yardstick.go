@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/bench/process"
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// daemonsGCPercent is the GOGC with which the controller runs.
+const daemonsGCPercent = 30
+
+// measureYardstick times a job that is linear by construction, and has none of the controller's code: client-go's
+// informers read the most numerous kinds. The same work on an object takes longer in a heap that the processor's
+// caches do not hold, so this job shows how much of a time's growth is the machine's.
+//
+// The first reading does not count. In it the new API server grows to the memory that a running one has.
+func (m *measurement) measureYardstick(ctx context.Context) error {
+	defer debug.FreeOSMemory()
+	defer debug.SetGCPercent(debug.SetGCPercent(daemonsGCPercent))
+	if err := m.readWithPlainInformers(ctx); err != nil {
+		return err
+	}
+	debug.FreeOSMemory()
+	self, began := []int{os.Getpid()}, time.Now()
+	before, err := process.CPUSeconds(self)
+	err = errors.Join(err, m.readWithPlainInformers(ctx))
+	m.add("yardstick: until plain informers have read the cluster", yardstick, time.Since(began).Seconds())
+	after, failed := process.CPUSeconds(self)
+	m.add("yardstick: processor time", yardstick, after-before)
+	return errors.Join(err, failed)
+}
+
+func (l *lab) readWithPlainInformers(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithTimeout(ctx, l.patience())
+	defer stop()
+	apps := l.Kube.AppsV1()
+	informers := []cache.SharedInformer{
+		plainInformer(l.Kinds.Endpoints(""), &v2beta1.SpiderEndpoint{}), plainInformer(l.Kinds.IPBlocks(), &v1alpha1.IPBlock{}),
+		plainInformer(apps.StatefulSets(""), &appsv1.StatefulSet{}), plainInformer(apps.Deployments(""), &appsv1.Deployment{}),
+		plainInformer(apps.ReplicaSets(""), &appsv1.ReplicaSet{}),
+	}
+	for _, informer := range informers {
+		running.Go(func() { informer.RunWithContext(ctx) })
+	}
+	for _, informer := range informers {
+		watch.WaitForCacheSync(ctx, informer)
+	}
+	return ctx.Err()
+}
+
+func plainInformer[L runtime.Object](client watch.Client[L], example runtime.Object) cache.SharedInformer {
+	return cache.NewSharedInformer(&cache.ListWatch{
+		ListWithContextFunc:  func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return client.List(ctx, o) },
+		WatchFuncWithContext: client.Watch,
+	}, example, 0)
+}
