@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"strings"
 )
@@ -76,6 +77,17 @@ func (t tally) changes(class string) int {
 		}
 	}
 	return n
+}
+
+// ofBlocks counts the reads and the writes of IPBlocks, in all classes.
+func (t tally) ofBlocks() (reads, writes int) {
+	blocks := maps.Clone(t)
+	maps.DeleteFunc(blocks, func(r request, _ int) bool { return r.Resource != "ipblocks" })
+	for _, class := range []string{waited, ahead, background} {
+		writes += blocks.changes(class)
+		reads += blocks.of(class) - blocks.changes(class)
+	}
+	return reads, writes
 }
 
 // auditLog counts the requests of each user in kube-apiserver's audit log.

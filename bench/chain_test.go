@@ -78,6 +78,21 @@ func TestEveryExtentMeasuresAllGoalsOfTheChain(t *testing.T) {
 	}
 }
 
+func TestManualHasTheMedianOfEachSystemInItsColumn(t *testing.T) {
+	r := chainFigures(chainOptions(manualExtent))
+	r.Stages, r.Concurrency = figures().Stages, []int{1}
+	want := [][]string{
+		{"the whole network, 1 at a time, thin Multus", "30", "20", "20"},
+		{"the whole network, 1 at a time, thick Multus", "30", "20", "20"},
+		{"the whole network, 40 at a time, thin Multus", "30", "20", "20"},
+		{"the whole network, 40 at a time, thick Multus", "30", "20", "20"},
+		{"the IPAM alone, 1 at a time", "2.0", "2.0", "100.0"},
+	}
+	if got := r.manualTable(); !slices.EqualFunc(got.rows, want, slices.Equal) {
+		t.Errorf("the table is\n%s", printed(got))
+	}
+}
+
 func TestIPAMsOfTheChainTakeTurnsInBeingFirst(t *testing.T) {
 	o := chainOptions(wholeExtent)
 	for round, want := range []string{holdfastName, hostLocalName, whereaboutsName} {

@@ -36,11 +36,7 @@ func (r *report) glance() table {
 			}
 			cells := []string{t.under(figure.name), title(labels[x.name], x.concurrency)}
 			for _, system := range r.Systems {
-				cell := "-"
-				if y := find(all, system, x.title()); y != nil {
-					cell = figure.of(y)
-				}
-				cells = append(cells, cell)
+				cells = append(cells, cellOf(all, system, x, figure.of))
 			}
 			t.add(cells...)
 		}

@@ -15,12 +15,12 @@ import (
 func requestBudgets() map[string]float64 {
 	return map[string]float64{
 		amongPlenty: 2.5, amongPlenty + rebuilt: 4.3, amongPlenty + deleted: 3.4, amongPlenty + again: 1.8, amongPlenty + again + deleted: 2.9,
-		asManyAsPods: 4.8, asManyAsPods + rebuilt: 4.8, asManyAsPods + deleted: 5.2,
+		asManyAsPods: 4.8, asManyAsPods + rebuilt: 3.9, asManyAsPods + deleted: 5.2,
 		atFirst: 5.9, samePods: 0.9, onItsNode: 3.9, onItsNode + deleted: 0.9, toTheNext: 6.9, toTheNext + deleted: 0.9, halvedSet: 16,
 	}
 }
 
-// wrongs returns the failed checks of a Holdfast stage. No check depends on the speed of the host.
+// wrongs returns the failed checks of a Holdfast stage. No check judges a time.
 func (s *stage) wrongs() []string {
 	var wrong []string
 	expect := func(ok bool, format string, args ...any) {
@@ -37,7 +37,14 @@ func (s *stage) wrongs() []string {
 	quiet := strings.HasSuffix(s.Name, deleted) || s.Name == samePods
 	expect(s.Audited > 0 || quiet, "the API server saw no request: nothing can be told")
 	if budget, ok := requestBudgets()[s.Name]; ok {
-		perPod := float64(all.of(waited)+all.of(ahead)+all.of(background)) / float64(s.Pods)
+		judged := all.of(waited) + all.of(ahead) + all.of(background)
+		if s.Name == asManyAsPods+rebuilt {
+			// How many addresses change nodes, and how often a waiting ADD looks at the blocks, depends on the host's speed.
+			reads, writes := all.ofBlocks()
+			judged -= reads + writes
+			expect(writes <= 2*s.Pods, "%d writes of blocks for %d pods, and an address changes nodes by two", writes, s.Pods)
+		}
+		perPod := float64(judged) / float64(s.Pods)
 		expect(perPod <= budget, "%.2f requests for each pod, and the budget is %g", perPod, budget)
 	}
 	switch {

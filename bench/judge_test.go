@@ -41,6 +41,15 @@ func TestQuickRunIsJudged(t *testing.T) {
 		{func(s *stage) {
 			s.Name, s.Requests = samePods, []requests{{request{ahead, "get", "ipblocks"}, 1}}
 		}, "1 requests for pods that are the same"},
+		{func(s *stage) {
+			s.Name, s.Requests = asManyAsPods+rebuilt, []requests{{request{waited, "get", "ipblocks"}, 50}, {request{waited, "patch", "ipblocks"}, 4}}
+		}, ""},
+		{func(s *stage) {
+			s.Name, s.Requests = asManyAsPods+rebuilt, []requests{{request{background, "patch", "ipblocks"}, 5}}
+		}, "5 writes of blocks for 2 pods"},
+		{func(s *stage) {
+			s.Name, s.Requests = asManyAsPods+rebuilt, []requests{{request{background, "get", "pods"}, 8}}
+		}, "4.00 requests for each pod"},
 		{func(s *stage) { s.Name, s.Kept = samePods, 0 }, "kept their address"},
 		{func(s *stage) {
 			s.Name, s.Requests = ofPools8, []requests{{request{waited, "get", "ipblocks"}, 5}}

@@ -33,10 +33,7 @@ func (r *report) manualTable() table {
 			continue
 		}
 		add(fmt.Sprintf("the IPAM alone, %d at a time", x.concurrency), func(system string) string {
-			if y := find(all, system, x.title()); y != nil {
-				return fmt.Sprintf("%.1f", quantile(y.pooled(), 0.5))
-			}
-			return "-"
+			return cellOf(all, system, x, func(y *row) string { return fmt.Sprintf("%.1f", quantile(y.pooled(), 0.5)) })
 		})
 	}
 	return t

@@ -118,7 +118,7 @@ func (b *bench) playInNewLab(ctx context.Context, dir string, clustered bool, pl
 		err = b.system.open(ctx, b.lab)
 	}
 	if err == nil {
-		err = b.settle(ctx, quiet) // The system's startup is not measured.
+		err = b.settle(ctx, quiet, settleLimit) // The system's startup is not measured.
 	}
 	if err == nil {
 		err = play(ctx, b)

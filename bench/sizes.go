@@ -85,7 +85,7 @@ func (b *bench) rest(ctx context.Context) error {
 	if warms(b.name) && !apitest.Pause(ctx, yieldTime) {
 		return ctx.Err()
 	}
-	return b.settle(ctx, settleLimit)
+	return b.settle(ctx, quiet, settleLimit)
 }
 
 // startAndStop starts pods, and ends them.
@@ -101,6 +101,8 @@ const (
 	maxCrowd = 100_000
 	// crowdLimit is how long a system may take to process all the unused pools.
 	crowdLimit = 5 * time.Minute
+	// crowdQuiet is longer than the controller gathers the changes of a pool's status.
+	crowdQuiet = 4 * quiet
 )
 
 // crowdPods limits the pods of each stage in the crowd scenario, both with one pool and with many.
@@ -142,7 +144,7 @@ func (b *bench) gather(ctx context.Context) error {
 		return b.system.offer(ctx, fmt.Sprintf("other-%d", i), allOf(netip.PrefixFrom(subnet, 28)))
 	})
 	if err == nil {
-		err = b.settle(ctx, crowdLimit)
+		err = b.settle(ctx, crowdQuiet, crowdLimit)
 	}
 	b.report.say("%s: %d pools more, and all is quiet again after %.1f s", b.name, len(others), time.Since(began).Seconds())
 	return err

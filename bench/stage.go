@@ -166,7 +166,7 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 		err = do(ctx, s)
 	}
 	if err == nil {
-		err = b.settle(ctx, s.quietTime())
+		err = b.settle(ctx, s.quietTime(), settleLimit)
 	}
 	var after meters
 	if err == nil {
@@ -245,12 +245,12 @@ func (s *stage) quietTime() time.Duration {
 	return quiet
 }
 
-// settle waits until the system has finished a stage's background work, which shows in a quiet time.
-func (b *bench) settle(ctx context.Context, silence time.Duration) error {
+// settle waits until the system has finished a stage's background work, which shows in a silence, or until the limit.
+func (b *bench) settle(ctx context.Context, silence, limit time.Duration) error {
 	if b.lab.Cluster == nil {
 		return nil
 	}
-	_, err := driver.Settle(ctx, settleLimit, silence, hardly, func(ctx context.Context) (n int, err error) {
+	_, err := driver.Settle(ctx, limit, silence, hardly, func(ctx context.Context) (n int, err error) {
 		made, err := b.system.traffic(ctx)
 		for r, count := range made {
 			if !strings.HasPrefix(r.Resource, "leases") {

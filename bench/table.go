@@ -303,6 +303,14 @@ func find(all []*row, system, title string) *row {
 	return all[i]
 }
 
+// cellOf returns a figure of a system's row with the title of x, or a dash if the system has no such row.
+func cellOf(all []*row, system string, x *row, figure func(*row) string) string {
+	if y := find(all, system, x.title()); y != nil {
+		return figure(y)
+	}
+	return "-"
+}
+
 // besides compares steps of one system with each other.
 func (r *report) besides() table {
 	t := table{

@@ -12,8 +12,13 @@ import (
 )
 
 // versions returns the names and module versions of the measured programs, as the programs report them.
-func versions(ctx context.Context, o *options) (map[string]string, error) {
-	all := map[string]string{}
+func versions(ctx context.Context, o *options) (all map[string]string, err error) {
+	all = map[string]string{}
+	if o.previous != "" {
+		if all[previousName], err = versionOfAgent(ctx, filepath.Join(o.previous, "holdfast-agent")); err != nil {
+			return nil, err
+		}
+	}
 	for _, name := range append([]string{"kube-apiserver", "etcd"}, o.programs()...) {
 		path := o.program(name)
 		switch name {
@@ -22,12 +27,9 @@ func versions(ctx context.Context, o *options) (map[string]string, error) {
 		case "whereabouts-crds", "holdfast-cni", "holdfast-controller", "helm", "ptp", "multus-shim", "multus-daemon", "thin_entrypoint":
 			continue // The entry is not measured, or has the version of another entry.
 		case "holdfast-agent":
-			said, err := exec.CommandContext(ctx, path, "--version").Output()
-			if err != nil {
-				return nil, fmt.Errorf("%s --version: %w", path, err)
+			if all[holdfastName], err = versionOfAgent(ctx, path); err != nil {
+				return nil, err
 			}
-			fields := strings.Fields(string(said))
-			all[holdfastName] = fields[len(fields)-1]
 			continue
 		}
 		info, err := buildinfo.ReadFile(path)
@@ -44,4 +46,13 @@ func versions(ctx context.Context, o *options) (map[string]string, error) {
 		}
 	}
 	return all, nil
+}
+
+func versionOfAgent(ctx context.Context, path string) (string, error) {
+	said, err := exec.CommandContext(ctx, path, "--version").Output()
+	if err != nil {
+		return "", fmt.Errorf("%s --version: %w", path, err)
+	}
+	line := strings.TrimSpace(string(said))
+	return line[strings.LastIndex(line, " ")+1:], nil
 }
