@@ -64,3 +64,18 @@ func TestPodWithTooManyInterfacesIsWarnedThatItIsNotPlaced(t *testing.T) {
 		t.Errorf("the warnings are %q", plan.Warnings)
 	}
 }
+
+func TestMisplacedPodIsJudgedOnlyUpToItsFirstSuitableNode(t *testing.T) {
+	pod := parse[corev1.Pod](t, "{metadata: {annotations: {"+pools("rack-a")+"}}, spec: {nodeName: b1}}")
+	var all []*corev1.Node
+	for _, node := range nodes() {
+		all = append(all, &node)
+	}
+	for isEnough, want := range map[bool]string{true: "a1", false: "a1 a2"} {
+		in := newInputs(t)
+		in.OneNodeIsEnough = isEnough
+		if e := in.Explain(pod, all); e.WrongNode != "b1" || !e.Blocked || strings.Join(e.Allowed, " ") != want {
+			t.Errorf("if one node is enough (%t), the pod is judged %+v, want the nodes %s", isEnough, e, want)
+		}
+	}
+}

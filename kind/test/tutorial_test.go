@@ -60,6 +60,7 @@ func (r *reader) followsTutorial() string {
 		r.Errorf("shop-0 had %v and has %v, want the same address on another node", before, after)
 	}
 	r.run("kubectl exec shop-1 -- curl -sS --retry 3 --max-time 5 " + after[0] + " | grep nginx")
+	r.run("kubectl holdfast check")
 	types("7. Clean up")
 	return after[1]
 }
