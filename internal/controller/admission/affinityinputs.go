@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	apiwatch "k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
@@ -39,11 +40,26 @@ type AffinityReader struct {
 	watches chan func(context.Context)
 }
 
+// Each of these indexes has the single key "", or none. They spare a pod the look at all pools.
+const indexOfDefaultPools, indexOfLimitedPools = "default", "limited"
+
+func indexPoolsThat(match func(*v2beta1.SpiderIPPool) bool) func(*v2beta1.SpiderIPPool) ([]string, error) {
+	return func(pool *v2beta1.SpiderIPPool) ([]string, error) {
+		if !match(pool) {
+			return nil, nil
+		}
+		return []string{""}, nil
+	}
+}
+
 // NewAffinityReader returns a reader that has read nothing yet.
 func NewAffinityReader(client *cluster.Client, settings affinity.Settings, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
 	r := &AffinityReader{client: client, settings: settings, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
 		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
+	}, Indexers: cache.TypedIndexers[*v2beta1.SpiderIPPool]{
+		indexOfDefaultPools: indexPoolsThat(func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Default }),
+		indexOfLimitedPools: indexPoolsThat(affinity.LimitsNodes),
 	}})
 	r.namespaces.read, r.networks.read, r.nodes.read = r.readNamespace, r.readNetwork, r.readNode
 	r.nodes.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
@@ -80,7 +96,7 @@ func (r *AffinityReader) ReadInputs(ctx context.Context, pod *corev1.Pod, cached
 		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
 	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}, Expired: ctx.Done()}
-	if mayBeLimited := affinity.HasAdded(pod) || slices.ContainsFunc(r.pools.All(), affinity.LimitsNodes); !mayBeLimited || !affinity.Applies(pod) {
+	if mayBeLimited := affinity.HasAdded(pod) || len(r.pools.GetIndexer().ListIndexFuncValues(indexOfLimitedPools)) > 0; !mayBeLimited || !affinity.Applies(pod) {
 		return in, nil
 	}
 	var err error
@@ -238,15 +254,25 @@ func (c cachedPools) Get(name string) (*v2beta1.SpiderIPPool, bool) { return c.i
 // List returns all pools, or none once the request's time is over. That ends the work on a pod with
 // wildcards.
 func (c cachedPools) List() []*v2beta1.SpiderIPPool {
+	if c.hasExpired() {
+		return nil
+	}
+	return c.informer.All()
+}
+
+func (c cachedPools) hasExpired() bool {
 	select {
 	case <-c.expired:
-		return nil
+		return true
 	default:
-		return c.informer.All()
+		return false
 	}
 }
 
 // Default returns the pools that have spec.default set.
 func (c cachedPools) Default() []*v2beta1.SpiderIPPool {
-	return slices.DeleteFunc(c.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
+	if c.hasExpired() {
+		return nil
+	}
+	return c.informer.By(indexOfDefaultPools, "")
 }

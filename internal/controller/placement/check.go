@@ -96,7 +96,7 @@ func (r *reconciler) explain(ctx context.Context, pod *corev1.Pod) (e affinity.E
 			return e, nil
 		}
 	}
-	if e = in.Explain(pod, r.Caches.Nodes.All()); computing.Err() != nil {
+	if e = in.Explain(pod, r.allNodes()); computing.Err() != nil {
 		return affinity.Explanation{}, nil
 	}
 	return e, nil

@@ -58,8 +58,11 @@ type reconciler struct {
 	events *reconcile.LastingEvents
 	// pods is nil while no pods are watched.
 	pods atomic.Pointer[watch.Informer[*pendingPod]]
-	// rounds belongs to the only worker.
+	// nodesAreCurrent is cleared by each change of a Node that matters to placement.
+	nodesAreCurrent atomic.Bool
+	// rounds and nodes belong to the only worker.
 	rounds rounds
+	nodes  []*corev1.Node
 }
 
 // pendingPod is the form in which a Pending pod is cached.
@@ -151,13 +154,25 @@ func (r *reconciler) followPoolsAndNodes(limited chan<- struct{}) error {
 		}
 	}
 	nodeChanged := func(was, is *corev1.Node) {
-		if was == nil || !maps.Equal(was.Labels, is.Labels) {
+		relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
+		if relabeled || was.Spec.Unschedulable != is.Spec.Unschedulable {
+			r.nodesAreCurrent.Store(false)
+		}
+		if relabeled {
 			r.enqueue(r.events.Topics()...)
 		}
 	}
 	return errors.Join(
 		r.Caches.Pools.On(poolChanged, func(was *v2beta1.SpiderIPPool) { poolChanged(nil, was) }),
-		r.Caches.Nodes.On(nodeChanged, func(*corev1.Node) {}))
+		r.Caches.Nodes.On(nodeChanged, func(*corev1.Node) { r.nodesAreCurrent.Store(false) }))
+}
+
+// allNodes returns the cached Nodes. It copies the cache once for each change, and not for each pod.
+func (r *reconciler) allNodes() []*corev1.Node {
+	if !r.nodesAreCurrent.Swap(true) {
+		r.nodes = r.Caches.Nodes.All()
+	}
+	return r.nodes
 }
 
 func (r *reconciler) enqueue(keys ...string) {
