@@ -41,7 +41,8 @@ func (l *lab) open(ctx context.Context) (err error) {
 	if l.rendered, err = driver.RenderChart(ctx, filepath.Join(apitest.BinDir(), "helm"), l.chart); err != nil {
 		return err
 	}
-	if l.server, err = apitest.OpenWith(ctx, l.dir, apitest.Options{Environment: []string{"GOMEMLIMIT=10GiB"}}); err != nil {
+	// With this GOGC the largest cluster stays below the limit, so the API server collects its garbage alike at each size.
+	if l.server, err = apitest.OpenWith(ctx, l.dir, apitest.Options{Environment: []string{"GOGC=200", "GOMEMLIMIT=12GiB"}}); err != nil {
 		return err
 	}
 	if l.Cluster, err = driver.Open(l.server); err != nil {

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
@@ -164,15 +165,28 @@ func (m *measurement) scaleDown(ctx context.Context, t *tenant, set string) erro
 	return awaitGone(ctx, &m.lab, "endpoint "+pod, m.Kinds.Endpoints(t.name()), pod)
 }
 
-// awaitGone waits until an object is deleted.
+// awaitGone waits until an object is deleted. It watches, because polls would take the API server from the controller.
 func awaitGone[T any](ctx context.Context, l *lab, what string, client interface {
 	Get(context.Context, string, metav1.GetOptions) (T, error)
+	Watch(context.Context, metav1.ListOptions) (watch.Interface, error)
 }, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, l.patience())
+	defer cancel()
 	return l.await(ctx, what+" is gone", 100*time.Millisecond, func() error {
-		if _, err := client.Get(ctx, name, metav1.GetOptions{ResourceVersion: "0"}); !apierrors.IsNotFound(err) {
-			return errors.Join(err, errors.New("it exists"))
+		events, err := client.Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name, ResourceVersion: "0"})
+		if err != nil {
+			return err
 		}
-		return nil
+		defer events.Stop()
+		if _, err := client.Get(ctx, name, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+			return nil
+		}
+		for event := range events.ResultChan() {
+			if event.Type == watch.Deleted {
+				return nil
+			}
+		}
+		return errors.New("it exists")
 	})
 }
 
