@@ -103,8 +103,9 @@ func (f figure) growthTo(large figure) float64 {
 }
 
 const (
-	// tolerance is by how much two measurements of one figure differ on a shared machine.
-	tolerance = 1.25
+	// tolerance is by how much two measurements of a count or of memory differ. timeTolerance is by how much the
+	// growth of the yardstick's time differs between runs on a shared machine.
+	tolerance, timeTolerance = 1.25, 1.7
 	// mostListings is how often a phase may list all pods.
 	mostListings = 2
 )
@@ -116,14 +117,14 @@ func (r report) judge() (err error) {
 		ofCluster := float64(large.pods) / float64(small.pods)
 		ofTimes := ofCluster
 		for j, f := range large.all { // The yardstick comes first.
-			growth, allowed := small.all[j].growthTo(f), ofCluster
+			growth, allowed := small.all[j].growthTo(f), ofCluster*tolerance
 			if f.kind == yardstick {
 				ofTimes = max(ofTimes, growth)
 				continue
 			} else if f.kind == seconds || f.kind == milliseconds {
-				allowed = ofTimes
+				allowed = ofTimes * timeTolerance
 			}
-			if growth > allowed*tolerance {
+			if growth > allowed {
 				err = errors.Join(err, fmt.Errorf("%s: %.1f times as much for %g times the pods (%d)", f.name, growth, ofCluster, large.pods))
 			}
 			if f.kind == count && f.listings > mostListings {

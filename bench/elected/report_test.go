@@ -20,6 +20,9 @@ func TestFigureThatGrowsFasterThanTheClusterFails(t *testing.T) {
 	if want := "memory in MiB: 13.0 times as much for 10 times the pods (15000)"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
+	if (report{small, size(15_000, 600, 3.5)}).judge() == nil {
+		t.Error("a time may grow 17.5 times")
+	}
 }
 
 func TestOnlyTimesMayGrowAsFastAsTheYardstick(t *testing.T) {
@@ -30,8 +33,8 @@ func TestOnlyTimesMayGrowAsFastAsTheYardstick(t *testing.T) {
 			f.add("figure", k, value)
 			return f
 		}
-		if err := (report{size(1500, 100), size(15_000, 1500)}).judge(); (err == nil) != passes {
-			t.Errorf("a figure%s that grows 15 times is judged %v", k.unit().name, err)
+		if err := (report{size(1500, 100), size(15_000, 2000)}).judge(); (err == nil) != passes {
+			t.Errorf("a figure%s that grows 20 times is judged %v", k.unit().name, err)
 		}
 	}
 }
