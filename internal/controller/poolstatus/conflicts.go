@@ -26,25 +26,14 @@ type cachedConflictMessage struct {
 // poolChanged queues a pool. If its spec has changed, it also queues the pools that may overlap it.
 func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 	if was == nil || was.UID != is.UID || was.Generation != is.Generation {
-		// A listing of pods serves all specs with the same addresses that a pool has before its survey. So the defaults
-		// of a new pool call for no further listing.
-		isDue := was != nil && was.UID == is.UID && haveSameAddresses(&was.Spec, &is.Spec) && !r.surveyor.NeedsNoFirstSurvey(was)
+		r.surveyDueSince(is)
 		r.mu.Lock()
-		if r.specSeenAt[is.Name] = time.Now(); !isDue {
-			r.surveyDueSince[is.Name] = time.Now()
-		}
+		r.specSeenAt[is.Name] = time.Now()
 		delete(r.poolsToRecreate, is.Name)
 		r.mu.Unlock()
 		r.enqueuePoolsWithOverlappingSubnet(is)
 	}
 	r.enqueue(is.Name)
-}
-
-// haveSameAddresses reports whether two specs are valid, and have the same addresses.
-func haveSameAddresses(x, y *v2beta1.IPPoolSpec) bool {
-	ofX, errX := x.Addresses()
-	ofY, errY := y.Addresses()
-	return errX == nil && errY == nil && ofX.Equal(ofY)
 }
 
 func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
@@ -54,7 +43,7 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
-	delete(r.surveyDueSince, was.Name)
+	delete(r.dueSurveys, was.Name)
 	if canceled {
 		r.poolsToRecreate[was.Name] = was
 	}

@@ -40,7 +40,7 @@ func runPacedPool(t *testing.T, play func(*pacedPool)) {
 				Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
 			}),
 			queue: reconcile.NewQueue[string](""), surveyor: survey.New(nil, identity.AddressKeepingRules{}),
-			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, surveyDueSince: map[string]time.Time{},
+			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, dueSurveys: map[string]dueSurvey{},
 			writePacers: map[string]writePacer{}, addressesByPool: map[string]parsedPoolAddresses{},
 		}}
 		p.Caches = &reconcile.Caches{Pools: p.pools}

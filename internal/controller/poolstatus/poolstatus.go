@@ -1,8 +1,8 @@
 // Package poolstatus maintains the status of SpiderIPPools: how many addresses are in use and by which pods
 // (allocations.go), whether agents have to yield unused leases (conditions.go), which rules the pool violates
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
-// left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have (package
-// survey), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
+// left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have
+// (survey.go), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
 // (defaults.go), and gives nodes their numbers for pools with spec.perNode (numbers.go). pace.go decides which
 // changes are written at once, and which are gathered.
 //
@@ -117,9 +117,9 @@ type reconciler struct {
 	// addressesByPool caches the addresses of each pool, and conflicts caches its rule violations.
 	addressesByPool map[string]parsedPoolAddresses
 	conflicts       map[string]cachedConflictMessage
-	// specSeenAt is when each pool was first seen with its current spec. surveyDueSince is when the change was seen
-	// that calls for its next survey.
-	specSeenAt, surveyDueSince map[string]time.Time
+	// specSeenAt is when each pool was first seen with its current spec.
+	specSeenAt map[string]time.Time
+	dueSurveys map[string]dueSurvey
 	// waitingPods is the number of pods that wait for an address, by pool.
 	waitingPods map[string]int64
 	// lastNodeNumbering is when labelNodesWithNumbers last began.
@@ -173,7 +173,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		addressesByPool: make(map[string]parsedPoolAddresses),
 		conflicts:       make(map[string]cachedConflictMessage),
 		specSeenAt:      make(map[string]time.Time),
-		surveyDueSince:  make(map[string]time.Time),
+		dueSurveys:      make(map[string]dueSurvey),
 		lastSeenNumbers: make(map[string]int),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
@@ -351,18 +351,6 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	}
 	pool, renumberErr := r.removeFinishedRenumberRequests(ctx, pool)
 	return false, errors.Join(err, renumberErr, r.updateStatus(ctx, pool))
-}
-
-// surveyExistingPodAddresses runs a pool's survey: the search for addresses of the pool that pods already
-// have. It does nothing if the pool is invalid or its survey is complete.
-func (r *reconciler) surveyExistingPodAddresses(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
-	if _, invalid := r.poolAddresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
-		return nil
-	}
-	r.mu.Lock()
-	seen := r.surveyDueSince[pool.Name]
-	r.mu.Unlock()
-	return r.surveyor.SurveyPool(ctx, pool, seen)
 }
 
 // updateStatus computes a pool's status, and writes it if it has changed.
