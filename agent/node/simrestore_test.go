@@ -158,7 +158,7 @@ func (h *sim) restorePods() {
 		if p == nil || p.uid != string(pod.UID) || p.nodeName() != pod.Spec.NodeName || p.finished {
 			was := *h.every[string(pod.UID)]
 			p = &was
-			p.nics = nil
+			p.nics, p.isPlaced = nil, false // Its affinity is older than the address that it may have got since.
 			p.node, p.sandbox, p.reported, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
