@@ -3,6 +3,8 @@ package node
 import (
 	"maps"
 	"net/netip"
+	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 
@@ -115,4 +117,41 @@ func (h *sim) checkRetained() {
 		}
 		return true
 	})
+}
+
+func TestScenarioOfRetention(t *testing.T) {
+	scenarios := map[string]simScenario{
+		"OrphaningCountsAlthoughAReadFindsTheStatefulSetGoneFirst": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			kept := p.addresses()[0]
+			h.scale(h.sets[0], 0, 0) // The collector now reads pod and StatefulSet again and again.
+			h.round()
+			h.heldWatch = "statefulsets"
+			h.scale(h.sets[0], 0, 1)
+			h.orphanPods(h.sets[0])
+			h.deletePod(p)
+			h.pause(time.Minute)
+			h.heldWatch = ""
+			h.settle()
+			h.expect(h.pinAt(kept).Identity.Pod == p.name, "the address is kept")
+		}},
+	}
+	for _, lagging := range []string{"ipblocks", "spiderendpoints"} {
+		scenarios["PolicyOutlivesItsStatefulSetWhileTheWatchLags/"+lagging] = simScenario{script: func(h *sim) {
+			web := h.sets[0]
+			web.retention = "{whenDeleted: Retain}"
+			p := h.createWeb(inNet(false))
+			h.heldWatch = lagging
+			h.runOn("a", p)
+			kept := p.addresses()[0]
+			h.leave(h.deletePod(p))
+			h.deleteSet(web)
+			h.round()
+			h.heldWatch = ""
+			h.settle()
+			h.expect(h.pinAt(kept).Identity.Pod == p.name, "the address is kept")
+		}}
+	}
+	playScenarios(t, scenarios)
 }

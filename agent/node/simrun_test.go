@@ -388,7 +388,8 @@ func (h *sim) drain() {
 			h.fail("calls do not come to an end")
 			h.endProcesses()
 		}
-		if gates := h.director.Waiting(); len(gates) > 0 {
+		isHeldByScenario := func(g *simGate) bool { return h.inOrder && g.Call.isHeld() }
+		if gates := slices.DeleteFunc(h.director.Waiting(), isHeldByScenario); len(gates) > 0 {
 			h.pass(gates[0])
 			calls++
 			continue

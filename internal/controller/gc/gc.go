@@ -84,7 +84,7 @@ type reconciler struct {
 	queue         reconcile.Queue[cleanupTask]
 	events        record.EventRecorder
 	metrics       *metrics.Cluster
-	deletedSets   deletedStatefulSetPolicies
+	policies      policyMemory
 	log           *slog.Logger
 }
 
@@ -96,8 +96,8 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 		Caches: caches, cluster: c, identityRules: owners,
 		queue:  reconcile.NewQueue[cleanupTask]("gc"),
 		events: caches.Events, metrics: metrics,
-		deletedSets: deletedStatefulSetPolicies{policies: map[string]identity.StatefulSetRetention{}},
-		log:         log,
+		policies: policyMemory{policies: map[string]rememberedPolicy{}},
+		log:      log,
 	}
 	defer r.queue.ShutDown()
 	r.collector = Collector{
@@ -150,6 +150,7 @@ func (r *reconciler) addEventHandlers() error {
 	// above the replica count. Many pods often end together, so status changes are batched.
 	err = r.StatefulSets.On(
 		func(was, is *reconcile.StatefulSet) {
+			r.policies.put(is.Namespace+"/"+is.Name, rememberedPolicy{StatefulSetRetention: is.Retention})
 			r.enqueueRetentionPolicy(was, is)
 			r.enqueueRequestsOf(is)
 			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
@@ -159,7 +160,7 @@ func (r *reconciler) addEventHandlers() error {
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
 		},
 		func(was *reconcile.StatefulSet) {
-			r.rememberDeletedStatefulSet(was)
+			r.rememberDeletion(was.Namespace+"/"+was.Name, was.Retention.AfterStatefulSetDeletion())
 			r.enqueueRequestsOf(was)
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
 		})

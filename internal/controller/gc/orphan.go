@@ -16,7 +16,6 @@ func (r *reconciler) rememberMissedOrphaning(e *holder.Endpoint) {
 	}
 	key := e.Namespace + "/" + name
 	if _, exists := r.StatefulSets.Get(key); !exists {
-		r.deletedSets.put(key, identity.StatefulSetRetention{RetentionPolicy: identity.RetentionPolicy{WhenOrphaned: true}})
-		r.queue.Add(cleanupTask{statefulSet: key})
+		r.rememberDeletion(key, identity.StatefulSetRetention{RetentionPolicy: identity.RetentionPolicy{WhenOrphaned: true}})
 	}
 }

@@ -21,8 +21,8 @@ import (
 // The retention policy of a StatefulSet must still apply after the StatefulSet is deleted. So the controller
 // copies the policy to annotations of the pods' SpiderEndpoints ([identity.EndpointRetentionAnnotations]). When a
 // StatefulSet, endpoint or pin changes, each outdated endpoint is patched, if its resourceVersion is
-// unchanged. The policy of a deleted StatefulSet stays in memory until then. The decision on a pin uses the
-// StatefulSet's policy, or the copy once the StatefulSet is deleted.
+// unchanged. The decision on a pin uses the StatefulSet's policy. After the deletion it uses [policyMemory]
+// for a while, and then the copy.
 //
 // If a StatefulSet is deleted before any controller has seen its policy, the policy has no effect. A
 // StatefulSet without a policy costs no request, unless it orphans its pods. The retention of orphaned pods expires
@@ -124,19 +124,15 @@ func (r *reconciler) enqueueRetentionUpdatesForBlock(b *ipblock.Object) {
 	}
 }
 
-// rememberDeletedStatefulSet keeps the retention policy of a deleted StatefulSet that still has pins, and
-// queues the update of its endpoints.
-func (r *reconciler) rememberDeletedStatefulSet(was *reconcile.StatefulSet) {
-	key := was.Namespace + "/" + was.Name
-	if len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
-		r.deletedSets.put(key, was.Retention.AfterStatefulSetDeletion())
-		r.queue.Add(cleanupTask{statefulSet: key})
-	}
+// rememberDeletion keeps the retention policy of a deleted StatefulSet, and queues the update of its endpoints.
+func (r *reconciler) rememberDeletion(key string, policy identity.StatefulSetRetention) {
+	r.policies.put(key, rememberedPolicy{policy, time.Now()})
+	r.queue.Add(cleanupTask{statefulSet: key})
 }
 
 // copyRetentionPolicyToEndpoints copies a StatefulSet's address retention policy to the SpiderEndpoints of
-// its pods. again asks for another call. It is set while a deleted StatefulSet still has pins to release,
-// because its policy must stay in memory until then.
+// its pods. If the StatefulSet is deleted, it then forgets the policy: one that retains addresses after
+// [policyMemoryPeriod], and any other when no pin is left. again asks for another call until then.
 func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key string) (again bool, err error) {
 	var errs []error
 	for _, c := range r.pendingRetentionUpdates(key) {
@@ -145,12 +141,16 @@ func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key str
 	if err := errors.Join(errs...); err != nil {
 		return false, err
 	}
-	was, ok := r.deletedSets.get(key)
-	_, exists := r.StatefulSets.Get(key)
-	if ok && !exists && !was.WhenDeleted && !was.WhenOrphaned && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
+	was, _ := r.policies.get(key)
+	switch left := policyMemoryPeriod - time.Since(was.deletedAt); {
+	case was.deletedAt.IsZero():
+	case was.retains() && left > 0:
+		r.queue.AddAfter(cleanupTask{statefulSet: key}, left)
+	case !was.retains() && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0:
 		return true, nil
+	default:
+		r.policies.drop(key, was)
 	}
-	r.deletedSets.drop(key)
 	return false, nil
 }
 

@@ -2,7 +2,9 @@ package gc
 
 import (
 	"context"
+	"fmt"
 	"sync"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,31 +14,49 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// deletedStatefulSetPolicies holds the address retention policies of recently deleted StatefulSets, by
-// namespace/name. A policy is dropped once it has been copied to the SpiderEndpoints of all the StatefulSet's
-// pods. A policy that retains nothing is dropped once all addresses of these pods are released.
-type deletedStatefulSetPolicies struct {
+// policyMemoryPeriod is how long the policy of a deleted StatefulSet is remembered, if it retains addresses. The
+// caches may not show all its pins and endpoints yet. A watch that has stalled ends within ten minutes.
+const policyMemoryPeriod = 15 * time.Minute
+
+// errDeletionUnseen means that a StatefulSet is gone, and the watch has not said so yet. Only the watch brings its
+// last state, which may retain addresses.
+var errDeletionUnseen = fmt.Errorf("%w: the cache still has the deleted StatefulSet", lease.ErrConflict)
+
+// policyMemory holds, by namespace/name, what the event handlers know of each StatefulSet: that it exists, or its
+// last retention policy if it was deleted recently.
+type policyMemory struct {
 	mu       sync.Mutex
-	policies map[string]identity.StatefulSetRetention
+	policies map[string]rememberedPolicy
 }
 
-func (f *deletedStatefulSetPolicies) get(key string) (policy identity.StatefulSetRetention, ok bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	policy, ok = f.policies[key]
+type rememberedPolicy struct {
+	identity.StatefulSetRetention
+	// deletedAt is zero while the StatefulSet exists.
+	deletedAt time.Time
+}
+
+func (p rememberedPolicy) retains() bool { return p.WhenDeleted || p.WhenOrphaned }
+
+func (m *policyMemory) get(key string) (policy rememberedPolicy, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	policy, ok = m.policies[key]
 	return policy, ok
 }
 
-func (f *deletedStatefulSetPolicies) put(key string, policy identity.StatefulSetRetention) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.policies[key] = policy
+func (m *policyMemory) put(key string, policy rememberedPolicy) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.policies[key] = policy
 }
 
-func (f *deletedStatefulSetPolicies) drop(key string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.policies, key)
+// drop forgets a policy, unless another one has replaced it.
+func (m *policyMemory) drop(key string, policy rememberedPolicy) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.policies[key] == policy {
+		delete(m.policies, key)
+	}
 }
 
 // fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
@@ -49,8 +69,13 @@ func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name strin
 	if !apierrors.IsNotFound(err) {
 		return keep.StatefulSet{}, err
 	}
-	if was, ok := r.deletedSets.get(namespace + "/" + name); ok {
-		return keep.StatefulSet{Retention: was}, nil
+	key := namespace + "/" + name
+	_, isCached := r.StatefulSets.Get(key)
+	switch was, isKnown := r.policies.get(key); {
+	case isCached, isKnown && was.deletedAt.IsZero():
+		return keep.StatefulSet{}, errDeletionUnseen
+	case isKnown:
+		return keep.StatefulSet{Retention: was.StatefulSetRetention}, nil
 	}
 	return keep.StatefulSet{}, lease.ErrNotFound
 }
@@ -62,6 +87,6 @@ func (r *reconciler) cachedStatefulSet(key string) keep.StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
 		return keep.StatefulSet{StatefulSetOrdinals: set.Ordinals, Retention: set.Retention, Exists: true}
 	}
-	was, _ := r.deletedSets.get(key)
-	return keep.StatefulSet{Retention: was}
+	was, _ := r.policies.get(key)
+	return keep.StatefulSet{Retention: was.StatefulSetRetention}
 }
