@@ -465,6 +465,7 @@ func (h *sim) quiet() {
 	}
 	h.inOrder = true
 	h.drain()
+	h.recover() // A process that was away may have announced the restore again.
 	h.keepOneController()
 	h.giveUpAwaited()
 	h.mendPool()

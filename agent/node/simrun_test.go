@@ -416,9 +416,10 @@ func (h *sim) endProcesses() {
 	}
 }
 
-// goOn is what goes on by itself every second: watches catch up, and agents
+// goOn is what goes on by itself every second: agents start anew after a restore, watches catch up, and agents
 // give up what they do not use.
 func (h *sim) goOn() {
+	h.restartAgents()
 	for _, n := range h.nodes {
 		if a := n.agent; a != nil && a.serving {
 			for _, w := range a.watchers {
