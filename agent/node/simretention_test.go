@@ -74,6 +74,7 @@ func (h *sim) giveUpRetained() {
 			h.api.Remove("spiderendpoints", simNamespace+"/"+e.Name)
 			h.forgetHome(e.Name)
 			h.forgetPromises(e.Name)
+			h.forgetRequests(e.Name)
 			return
 		}
 	}
