@@ -103,10 +103,9 @@ func (a *Agent) findRequestedAddresses(ctx context.Context, x *addition) error {
 		return nil
 	}
 	e, err := a.lessee.ReadEndpoint(ctx, x.bare)
-	if x.requested = nil; cluster.AwaitsFirstPod(&e) {
-		x.requested = e.Addresses
-	} else if e.PodUID == x.bare.Owner.PodUID {
-		x.requested = a.endpointView.AwaitedAddresses(e.Namespace, e.Pod, x.q.Interface)
+	x.requested = nil
+	if awaited := a.endpointView.Awaited(e.Namespace, e.Pod); e.Version == awaited.Version || e.PodUID == x.bare.Owner.PodUID {
+		x.requested = awaited.Addresses
 	}
 	return err
 }
@@ -141,7 +140,7 @@ func (a *Agent) findAddressesBeforeBackup(ctx context.Context, x *addition) (ear
 	if x.lacksBackup = expectsEndpoint && errors.Is(err, lease.ErrNotFound); x.lacksBackup && mayCome {
 		return nil, errEndpointNotRestoredYet
 	}
-	return a.endpointView.AwaitedAddresses(r.Namespace, r.Pod, r.Owner.Interface), cluster.IgnoreNotFound(err)
+	return a.endpointView.Awaited(r.Namespace, r.Pod).Of(r.Owner.Interface), cluster.IgnoreNotFound(err)
 }
 
 // mayEndpointBeRestored reports whether the restore of a pod's namespace may not have reached the endpoints yet.

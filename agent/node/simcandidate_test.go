@@ -114,6 +114,18 @@ func TestScenarioOfCandidates(t *testing.T) {
 			e, _ := h.storedEndpoint(simNamespace, p.name)
 			h.expect(e.Has(wanted), "the endpoint has the first address")
 		}},
+		"RefusedRequestDoesNotBecomeARecordWithTheFirstADD": {script: func(h *sim) {
+			other := h.createPod(simNamespace, "other", inStorage)
+			h.runOn("a", other)
+			taken := other.addresses()[0]
+			h.export(simNamespace, "web-0", "StatefulSet", "net1", simStorage(), taken)
+			p := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()})
+			h.bind(p, h.nodeNamed("b"))
+			h.lookAfter(p)
+			h.drain()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.PodUID == p.uid && !e.Has(taken), "the pod's endpoint lacks the refused address")
+		}},
 		"ExportGivesNoPodTheAddressOfANode": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
 			h.keepOut(h.nodeNamed("b"), wanted)
 			h.expect(h.pinAt(wanted).Holder().Kind == lease.HolderNode, "the node has its address")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -57,11 +58,12 @@ func NewCachingClient(c lease.Cluster) *CachingClient {
 }
 
 // Endpoint fetches an endpoint and updates the cache. Like PutEndpoint and DeleteEndpoint, it implements
-// [lease.Cluster].
+// [lease.Cluster]. The result lacks the requests that were refused, so that no write turns one into a record.
 func (v *CachingClient) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	e, err := v.Cluster.Endpoint(ctx, namespace, pod)
 	switch {
 	case err == nil:
+		e = v.setRequestsAside(e)
 		v.store(e)
 	case errors.Is(err, lease.ErrNotFound):
 		v.forget(types.NamespacedName{Namespace: namespace, Name: pod})
@@ -96,18 +98,26 @@ func (v *CachingClient) store(e lease.Endpoint) {
 	if !lease.Newer(v.cached[nameOf(&e)].Version, e.Version) {
 		v.cached[nameOf(&e)] = e
 	}
-	if cluster.AwaitsFirstPod(&e) {
-		v.awaited[nameOf(&e)] = e
-	}
 }
 
-// AwaitedAddresses returns the addresses that an endpoint had for an interface while it awaited its first pod.
-// The result is empty unless this agent has read the endpoint in that state.
-func (v *CachingClient) AwaitedAddresses(namespace, name, ifname string) []lease.EndpointAddress {
+// setRequestsAside remembers an endpoint that awaits its first pod, and returns it without the refused addresses.
+func (v *CachingClient) setRequestsAside(e lease.Endpoint) lease.Endpoint {
+	if !cluster.AwaitsFirstPod(&e) {
+		return e
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	e := v.awaited[types.NamespacedName{Namespace: namespace, Name: name}]
-	return e.Of(ifname)
+	v.awaited[nameOf(&e)] = e
+	e.Addresses = slices.DeleteFunc(slices.Clone(e.Addresses), func(a lease.EndpointAddress) bool { return slices.Contains(e.Refused, a.Addr) })
+	return e
+}
+
+// Awaited returns an endpoint as it was while it awaited its first pod. The result is empty unless this agent has
+// read the endpoint in that state.
+func (v *CachingClient) Awaited(namespace, name string) *lease.Endpoint {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return new(v.awaited[types.NamespacedName{Namespace: namespace, Name: name}])
 }
 
 func (v *CachingClient) markConfirmed(e *lease.Endpoint, addr netip.Addr) {
