@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
@@ -158,7 +159,10 @@ func (h *sim) restorePods() {
 		if p == nil || p.uid != string(pod.UID) || p.nodeName() != pod.Spec.NodeName || p.finished {
 			was := *h.every[string(pod.UID)]
 			p = &was
-			p.nics, p.isPlaced = nil, false // Its affinity is older than the address that it may have got since.
+			p.nics, p.isPlaced = nil, false                          // Its affinity is older than the address that it may have got since.
+			h.dels = slices.DeleteFunc(h.dels, func(d simDel) bool { // A kubelet does not unprepare a claim after it has prepared it again.
+				return d.request.Pod.UID == p.uid && dranet.IsDRAInterfaceName(d.request.Interface)
+			})
 			p.node, p.sandbox, p.reported, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
