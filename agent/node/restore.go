@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -66,7 +67,7 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 	a.Log.Warn("etcd was restored, and the API server was set back to an earlier state: writing the journal's leases again before new assignments", "duration", hold)
 	a.replaying.Store(true)
 	defer a.replaying.Store(false)
-	holdEnd := a.Now().Add(hold)
+	holdEnd, endpointsEnd := a.Now().Add(hold), a.Now().Add(restore.JournalReplayWait)
 	var left []netip.Prefix
 	replayed := journalLost
 	unfinished := func() bool { return !replayed || a.Now().Before(holdEnd) }
@@ -74,8 +75,8 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 		var err error
 		if replayed {
 			left, err = a.lessee.Restate(ctx, left, false)
-		} else {
-			left, err = a.replayLeasesAndEndpoints(ctx)
+		} else if left, err = a.replayLeases(ctx); err == nil {
+			err = a.replayEndpoints(ctx, endpointsEnd)
 		}
 		if err != nil && ctx.Err() == nil {
 			a.Log.Warn("restate the journal", "outcome", "retry", "err", err)
@@ -98,9 +99,9 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 // still leases.
 const journalReplayedMessage = "the journal is restated"
 
-// replayLeasesAndEndpoints writes all leases and SpiderEndpoints from the journal to the API server again,
-// after a restore of etcd. It returns the IPBlocks that need another attempt.
-func (a *Agent) replayLeasesAndEndpoints(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
+// replayLeases writes all leases and pins from the journal to the API server again, after a restore of etcd. It
+// returns the IPBlocks that need another attempt.
+func (a *Agent) replayLeases(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return nil, err
@@ -110,8 +111,17 @@ func (a *Agent) replayLeasesAndEndpoints(ctx context.Context) (blocksToRetry []n
 		in = append(in, b.Prefix())
 	}
 	slices.SortFunc(in, netip.Prefix.Compare)
-	if blocksToRetry, err = a.lessee.Restate(ctx, slices.Compact(in), true); err != nil {
-		return blocksToRetry, err
+	return a.lessee.Restate(ctx, slices.Compact(in), true)
+}
+
+// replayEndpoints writes the journal's SpiderEndpoints again. After the deadline a failure is no error: leases and pins
+// keep the addresses safe, and one endpoint must not stop a node. The snapshot may lack its namespace, or have a bare
+// pod of its name.
+func (a *Agent) replayEndpoints(ctx context.Context, deadline time.Time) error {
+	err := a.endpoints.RewriteAfterEtcdRestore(ctx)
+	if err == nil || a.Now().Before(deadline) {
+		return err
 	}
-	return blocksToRetry, a.endpoints.RewriteAfterEtcdRestore(ctx)
+	a.Log.Warn("restate the journal: endpoints are left out", "err", err)
+	return nil
 }

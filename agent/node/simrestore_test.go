@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -76,6 +77,10 @@ func (h *sim) restoreEtcd() {
 	if then <= h.founded || h.away.Load() || h.isRecovering() || !h.isSound(then) {
 		return
 	}
+	h.restoreEtcdTo(then)
+}
+
+func (h *sim) restoreEtcdTo(then uint64) {
 	h.hearOfRenewal()
 	bump := h.random.IntN(2) == 0
 	h.logf("the API server is set back by %d changes, bump %t", h.api.Version()-then, bump)
@@ -282,4 +287,21 @@ func (h *sim) recover() {
 		h.drain()
 		h.pause(time.Minute)
 	}
+}
+
+func TestScenarioOfRestores(t *testing.T) {
+	playScenarios(t, map[string]simScenario{
+		"EndpointThatCannotBeWrittenAgainDoesNotStopItsNode": {script: func(h *sim) {
+			bare := h.createPod(simNamespace, "web-0", inNet(false))
+			bare.restored = true
+			h.runOn("a", bare)
+			snapshot := h.api.Version()
+			h.removePod(bare)
+			h.collectOwned()
+			h.runOn("b", h.createWeb(inNet(false)))
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			h.runOn("b", h.createPod(simNamespace, "next", inNet(false)))
+		}},
+	})
 }
