@@ -122,6 +122,27 @@ func (h *sim) checkRetained() {
 
 func TestScenarioOfRetention(t *testing.T) {
 	scenarios := map[string]simScenario{
+		"OrphanThatAnOperatorAdoptsEndsWithThatOwner": {before: func(h *sim) { h.sets[0].operator = true }, script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			h.kill(p)
+			h.sendDels()
+			h.gone(p)
+			for h.pods[p.name] == nil {
+				h.restore()
+			}
+			p = h.pods[p.name]
+			h.runOnIfPossible("a", p)
+			h.round()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.RetainedAfter == identity.AfterOrphaning, "the pod counts as an orphan")
+			h.adoptOrphan(p)
+			h.round()
+			h.scale(p.set, 0, 0)
+			h.removePod(p)
+			h.settle()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+		}},
 		"OrphaningCountsAlthoughAReadFindsTheStatefulSetGoneFirst": {script: func(h *sim) {
 			p := h.createWeb(inNet(false))
 			h.runOn("a", p)

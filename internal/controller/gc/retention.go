@@ -37,6 +37,9 @@ type retentionAnnotationUpdate struct {
 
 func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set keep.StatefulSet) retentionAnnotationUpdate {
 	is := identity.RetentionAnnotationsOf(e)
+	if keep.HasOwner(&e.Record) { // That owner decides, also if the pod seemed a StatefulSet's orphan before it was adopted.
+		return retentionAnnotationUpdate{endpoint: e, current: is}
+	}
 	known := is
 	known.After = e.Record.RetainedAfter // This value includes an orphaning that only the agent has recorded.
 	if known.After != is.After {
@@ -47,12 +50,6 @@ func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set keep.S
 		next.Orphan = identity.OrphanNote(e.Record.OwnerKind, e.Record.PodUID)
 	}
 	return retentionAnnotationUpdate{e, is, next}
-}
-
-// isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has
-// no other owner.
-func isStatefulSetEndpoint(e *holder.Endpoint) bool {
-	return e.Record.Sticky && e.Record.EndsWith == lease.Reference{}
 }
 
 // pendingRetentionUpdates returns a change for each SpiderEndpoint of a StatefulSet whose annotations do not
@@ -67,7 +64,7 @@ func (r *reconciler) pendingRetentionUpdates(key string) (changes []retentionAnn
 			pod := p.Identity.Namespace + "/" + p.Identity.Pod
 			name, ordinal, _ := identity.SplitStatefulSetPodName(p.Identity.Pod)
 			e, ok := r.Endpoints.Get(pod)
-			if !ok || !isStatefulSetEndpoint(e) || seen[pod] || p.Holder().Kind != lease.HolderPodName || p.Identity.Namespace+"/"+name != key {
+			if !ok || !e.Record.Sticky || seen[pod] || p.Holder().Kind != lease.HolderPodName || p.Identity.Namespace+"/"+name != key {
 				continue
 			}
 			seen[pod] = true
@@ -104,7 +101,7 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *reconcile.StatefulSet) {
 // the StatefulSet's address retention policy.
 func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
 	name, ordinal, ok := identity.SplitStatefulSetPodName(e.Name)
-	if !ok || r.collector.Stateless || !isStatefulSetEndpoint(e) {
+	if !ok || r.collector.Stateless || !e.Record.Sticky {
 		return
 	}
 	key := e.Namespace + "/" + name
