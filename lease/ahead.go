@@ -42,7 +42,7 @@ func (l *Lessee) pinAddressesBeforeAdd(ctx context.Context, r Request, families 
 		}
 	}
 	r.ahead = true
-	placed, err := l.pickAndPinNewAddrs(ctx, &r, families)
+	placed, err := l.pickAndPinNewAddrs(ctx, &r, families, nil)
 	defer l.unreserveAddrs(placed)
 	if err == nil {
 		_, err = l.assignAddrs(&r, slices.Clone(placed))

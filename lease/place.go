@@ -146,7 +146,7 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 		}
 		if err == nil && len(left) > 0 {
 			var fresh []Entry
-			fresh, err = l.pickAndPinNewAddrs(ctx, r, left)
+			fresh, err = l.pickAndPinNewAddrs(ctx, r, left, slices.Concat(got, found))
 			found = append(found, fresh...)
 		}
 		if err == nil {

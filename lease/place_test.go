@@ -733,3 +733,18 @@ func TestPlacementOfAPodThatIsGoneLeavesTheNextPodsAddressAlone(t *testing.T) {
 		w.wantAddrs(a.add(w.recreate(second, b, a), p).addrs, second.addrs)
 	})
 }
+
+func TestEndpointThatIsWrittenForANewFamilyHasTheKeptOneToo(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		v4, v6 := pool("v4", 0, "10.0.0.1-10.0.0.4"), pool("v6", 0, "fd00::1-fd00::4")
+		first := a.add(w.member("db-0", a), v4)
+		a.del(first)
+		w.deleteEndpoint("db-0")
+		second := a.add(w.member("db-0", a), v4, v6)
+		ep, err := w.cluster.Endpoint(w.Context(), namespace, "db-0")
+		if err != nil || len(second.addrs) != 2 || !ep.Has(first.addrs[0]) || !ep.Has(second.addrs[1]) {
+			w.Fatalf("the pod has %v, and its endpoint %v: %v", second.addrs, ep.Addresses, err)
+		}
+	})
+}

@@ -13,8 +13,8 @@ import (
 // pickAndPinNewAddrs pins new addresses to a StatefulSet pod's name or a virtual machine. It writes the
 // journal, the pins and the SpiderEndpoint. If another client has written the SpiderEndpoint meanwhile,
 // pickAndPinNewAddrs returns the conflict. No SpiderEndpoint lists the new addresses then, so their pins are
-// removed later.
-func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
+// removed later. kept has the interface's addresses in its other IP families.
+func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families [][]Pool, kept []Entry) ([]Entry, error) {
 	if err := l.checkNoRequiredAddrIsReplaced(ctx, r, families); err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 			return picked, fmt.Errorf("pin %s for %s: %w", e.Addr, r.identity(), err)
 		}
 	}
-	replaced, err := l.writeEndpoint(ctx, r, picked)
+	replaced, err := l.writeEndpoint(ctx, r, picked, kept)
 	if err != nil || !replaced {
 		return picked, err
 	}
@@ -207,9 +207,10 @@ func (l *Lessee) journalIntentToPin(r *Request, picked []Entry) error {
 }
 
 // writeEndpoint writes the interface's new addresses to the endpoint, and reports whether they replace other
-// addresses. If the endpoint was written for another pod, writeEndpoint first checks that the request's pod
-// still exists: it may be gone, and a later pod of the same name may have an address by now.
-func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) (replaced bool, err error) {
+// addresses. It adds the kept ones that the endpoint lacks, which it would otherwise give up. If the endpoint was
+// written for another pod, writeEndpoint first checks that the request's pod still exists: it may be gone, and a
+// later pod of the same name may have an address by now.
+func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked, kept []Entry) (replaced bool, err error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return false, err
@@ -220,7 +221,8 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 		}
 	}
 	next := ep
-	next.Addresses, replaced = l.replaceEndpointAddresses(r, &ep, picked)
+	unlisted := slices.DeleteFunc(slices.Clone(kept), func(e Entry) bool { return ep.Has(e.Addr) || !e.PoolKnown() })
+	next.Addresses, replaced = l.replaceEndpointAddresses(r, &ep, slices.Concat(unlisted, picked))
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
 	// If the response is lost, the next attempt resolves that: either its read shows the new endpoint, or its
