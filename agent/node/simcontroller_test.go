@@ -122,6 +122,12 @@ func (h *sim) keepOneController() {
 	h.stopController(h.controllers[1])
 	h.pause(simControllerDelay)
 	h.startController(h.controllers[0])
+	// A new controller may have to wait for the replay after a restore, and then for the end of another's Lease.
+	for began := time.Now(); !h.controllers[0].leads.Load() && !h.failed; h.pause(simControllerDelay) {
+		if time.Since(began) > 2*restore.JournalReplayWait {
+			h.fail("the only controller does not become the leader")
+		}
+	}
 }
 
 // disconnectControllers ends a connection of each controller, as the end of an API server does.
