@@ -122,6 +122,22 @@ func (h *sim) checkRetained() {
 
 func TestScenarioOfRetention(t *testing.T) {
 	scenarios := map[string]simScenario{
+		"DeletionCountsWhileTheOtherCachesOfANewLeaderFill": {script: func(h *sim) {
+			web := h.sets[0]
+			web.retention = "{whenDeleted: Retain}"
+			p := h.createWeb(inNet(false))
+			h.stopController(h.controllers[0])
+			h.runOn("a", p)
+			kept := p.addresses()[0]
+			h.api.NoStreamingLists, h.heldWatch = false, "spiderendpoints"
+			h.keepOneController()
+			h.deleteSet(web)
+			h.removePod(p)
+			h.round()
+			h.heldWatch = ""
+			h.settle()
+			h.expect(h.pinAt(kept).Identity.Pod == p.name, "the address is kept")
+		}},
 		"OrphanThatAnOperatorAdoptsEndsWithThatOwner": {before: func(h *sim) { h.sets[0].operator = true }, script: func(h *sim) {
 			p := h.createWeb(inNet(false))
 			h.runOn("a", p)

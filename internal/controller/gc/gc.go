@@ -112,6 +112,10 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 		Surveyed:    surveyor.FetchNeedsNoFirstSurvey,
 	}
 	r.queue.MinRequeueDelay = statusChangeBatchDelay
+	if err := r.followDeletionsOfStatefulSets(); err != nil {
+		log.Error("cannot begin", "err", err)
+		return
+	}
 	// Incomplete caches would make every pin seem unneeded.
 	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
 		return
@@ -150,7 +154,6 @@ func (r *reconciler) addEventHandlers() error {
 	// above the replica count. Many pods often end together, so status changes are batched.
 	err = r.StatefulSets.On(
 		func(was, is *reconcile.StatefulSet) {
-			r.policies.put(is.Namespace+"/"+is.Name, rememberedPolicy{StatefulSetRetention: is.Retention})
 			r.enqueueRetentionPolicy(was, is)
 			r.enqueueRequestsOf(is)
 			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
@@ -159,11 +162,7 @@ func (r *reconciler) addEventHandlers() error {
 			}
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
 		},
-		func(was *reconcile.StatefulSet) {
-			r.rememberDeletion(was.Namespace+"/"+was.Name, was.Retention.AfterStatefulSetDeletion())
-			r.enqueueRequestsOf(was)
-			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
-		})
+		func(*reconcile.StatefulSet) {})
 	if err != nil {
 		return err
 	}

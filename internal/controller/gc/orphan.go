@@ -15,7 +15,8 @@ func (r *reconciler) rememberMissedOrphaning(e *holder.Endpoint) {
 		return
 	}
 	key := e.Namespace + "/" + name
-	if _, exists := r.StatefulSets.Get(key); !exists {
+	_, exists := r.StatefulSets.Get(key)
+	if _, isRemembered := r.policies.get(key); !exists && !isRemembered {
 		r.rememberDeletion(key, identity.StatefulSetRetention{RetentionPolicy: identity.RetentionPolicy{WhenOrphaned: true}})
 	}
 }

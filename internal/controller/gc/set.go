@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -57,6 +58,20 @@ func (m *policyMemory) drop(key string, policy rememberedPolicy) {
 	if m.policies[key] == policy {
 		delete(m.policies, key)
 	}
+}
+
+// followDeletionsOfStatefulSets keeps [policyMemory] current, and queues what a deleted StatefulSet leaves behind. It
+// must be called before the caches are filled, because a handler that is added later learns of no earlier deletion.
+func (r *reconciler) followDeletionsOfStatefulSets() error {
+	return r.StatefulSets.On(
+		func(_, is *reconcile.StatefulSet) {
+			r.policies.put(is.Namespace+"/"+is.Name, rememberedPolicy{StatefulSetRetention: is.Retention})
+		},
+		func(was *reconcile.StatefulSet) {
+			r.rememberDeletion(was.Namespace+"/"+was.Name, was.Retention.AfterStatefulSetDeletion())
+			r.enqueueRequestsOf(was)
+			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
+		})
 }
 
 // fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
