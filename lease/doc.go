@@ -183,7 +183,8 @@
 //	                             the node of the identity's pod: unmark it and record a bearer when
 //	                             taking over
 //	                             the node of a pod that asks for a static address: create it for
-//	                             that pod, whichever node leases the address
+//	                             that pod, whichever node leases the address; likewise the node of a
+//	                             pod whose address another node leases after a restore
 //	                             the lessee: create and remove the pin of an external host, and of
 //	                             an address of its own interface
 //	                             the surveyor: create it for an address that a pod had before any

@@ -14,8 +14,9 @@ import (
 // the journal are leased again, and their pins are restored.
 //
 // In the restored state, another node may still lease an address of this journal. That node ends the lease
-// when it replays its own journal. Restate returns the prefixes of such blocks and of failed blocks, and the
-// caller retries them.
+// when it replays its own journal, or the fencer ends it if the node is gone. An address in use is pinned to its pod
+// meanwhile, so that no third node claims it then. Restate returns the prefixes of such blocks and of failed blocks,
+// and the caller retries them.
 //
 // With takeOver, Restate does not wait for a pinned address whose pod is on this node, because the other node
 // has at most retained that address. Set takeOver in one call only. Otherwise two nodes that run pods of the
@@ -144,7 +145,9 @@ func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool
 		mayTakeOver := takeOver && own && e.State == Assigned && !e.Prepared()
 		switch here := lessee.UID == node.UID; {
 		case leased && !here && !mayTakeOver:
-			waiting |= at
+			if waiting |= at; e.State == Assigned && !e.Prepared() && !e.Moved {
+				b.Hold(e.Addr, Holder{Kind: HolderPod, Namespace: e.Namespace, Name: e.PodName(), Interface: e.Owner.Interface}.Identity())
+			}
 			continue
 		case pinned && !here && moved:
 			more = true

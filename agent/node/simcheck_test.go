@@ -266,6 +266,8 @@ func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	switch {
 	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
 		return true
+	case h.setBacks > 0 && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key():
+		return true // The snapshot has another node's lease, and the pin keeps the address until that ends.
 	case p.sticky() && !isPinnedLater:
 		return h.mayLose(p)
 	case at.Name == p.node.name:

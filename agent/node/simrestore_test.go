@@ -291,6 +291,25 @@ func (h *sim) recover() {
 
 func TestScenarioOfRestores(t *testing.T) {
 	playScenarios(t, map[string]simScenario{
+		"AddressOfANodeThatWasRemovedAfterTheSnapshotStaysWithItsNextPod": {script: func(h *sim) {
+			first := h.createPod(simNamespace, "first", simTemplate{simFirst: simStorage()})
+			h.runOn("a", first)
+			addr, next := first.addresses()[0], h.createPod(simNamespace, "next", simTemplate{simFirst: simStorage()})
+			h.putSpec("storage", v2beta1.IPPoolSpec{Subnet: simStorage().subnet, IPs: []string{addr.String()}})
+			h.bind(next, h.nodeNamed("b"))
+			h.replace(first.node)
+			first.node.off = false
+			h.round()
+			snapshot := h.api.Version()
+			h.settle()
+			h.serve()
+			h.expect(next.uses(addr), "the next pod has the address")
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			h.expect(h.pinAt(addr).Holder().Key() == next.key(), "the address is pinned to the pod")
+			h.settle()
+			h.expect(h.pinAt(addr).Identity == lease.Identity{}, "the pin goes when the pod's node has the lease")
+		}},
 		"EndpointThatCannotBeWrittenAgainDoesNotStopItsNode": {script: func(h *sim) {
 			bare := h.createPod(simNamespace, "web-0", inNet(false))
 			bare.restored = true
