@@ -564,8 +564,8 @@
 // A record differs from the pod. No Service publishes an address that its block does not confirm:
 //
 //   - SpiderEndpoints and EndpointSlices are written in the background, so they can list an address that a pod has
-//     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, and that of a
-//     StatefulSet's waiting pod may keep a released address until that pod starts.
+//     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, or that an earlier
+//     Node object of its machine leases. That of a StatefulSet's waiting pod may keep a released address until that pod starts.
 //   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
 //     publish only those that are pinned.
 //   - While a pod from an export starts, the status of its endpoint also lists the exported addresses of its other

@@ -326,7 +326,8 @@ func (h *sim) agree() {
 			continue // the endpoint shows one of them
 		}
 		e := endpoints[p.identity()]
-		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() {
+		mayBeAdoptedInJournal := p.restored && !p.sticky() && h.setBacks > 0 // The snapshot may be older than the adoption.
+		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() && !mayBeAdoptedInJournal {
 			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
 		h.checkOwner(p, &e)

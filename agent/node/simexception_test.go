@@ -54,6 +54,7 @@ const (
 	requestListedAtStart      simException = "request-listed-at-start: also lists the exported addresses of its other interfaces"
 	listedUntilPodStarts      simException = "listed-until-pod-starts: may keep a released address until that pod starts"
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
+	listedOfEarlierNode       simException = "listed-of-earlier-node: or that an earlier Node object of its machine leases"
 	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
 )
