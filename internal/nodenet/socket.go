@@ -76,11 +76,11 @@ func Serve(ctx context.Context, path string, apply func(DesiredStateChange) Prob
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	var connections sync.WaitGroup
 	defer connections.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	var turn sync.Mutex
 	applyInTurn := func(c DesiredStateChange) ProblemReport {
 		turn.Lock()
