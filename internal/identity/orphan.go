@@ -39,9 +39,9 @@ func OrphanNote(ownerKind, podUID string) string {
 	return "pod/" + podUID
 }
 
-// HasOrphanRetentionExpired reports whether an orphaned pod's addresses have waited long enough for the
+// hasOrphanRetentionExpired reports whether an orphaned pod's addresses have waited long enough for the
 // StatefulSet.
-func (a EndpointRetentionAnnotations) HasOrphanRetentionExpired(now time.Time) bool {
+func (a EndpointRetentionAnnotations) hasOrphanRetentionExpired(now time.Time) bool {
 	since, err := time.Parse(time.RFC3339, a.Since)
 	return a.After == AfterOrphaning && err == nil && now.Sub(since) > OrphanRetentionPeriod
 }

@@ -101,7 +101,7 @@ func (s StatefulSetRetention) KeepsRemovedPodAddresses(after string) bool {
 func (s StatefulSetRetention) DesiredAnnotations(was EndpointRetentionAnnotations, wanted bool, now time.Time) EndpointRetentionAnnotations {
 	next := was
 	switch {
-	case s.UID == "" && was.HasOrphanRetentionExpired(now):
+	case s.UID == "" && was.hasOrphanRetentionExpired(now):
 		next.After = ""
 	case s.UID == "" && was.After+was.Orphan != "":
 	case s.UID == "" && s.WhenOrphaned:

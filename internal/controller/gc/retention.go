@@ -105,10 +105,6 @@ func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
 		return
 	}
 	key := e.Namespace + "/" + name
-	// The endpoint says when the retention of an orphan ends, and no remembered policy prolongs it.
-	if was, _ := r.policies.get(key); !was.deletedAt.IsZero() && identity.RetentionAnnotationsOf(e).HasOrphanRetentionExpired(time.Now()) {
-		r.policies.drop(key, was)
-	}
 	if c := planRetentionAnnotationUpdate(e, ordinal, r.cachedStatefulSet(key)); c.current != c.next {
 		r.queue.Add(cleanupTask{statefulSet: key})
 	}

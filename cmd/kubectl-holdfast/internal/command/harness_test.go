@@ -192,6 +192,7 @@ type node struct {
 	name   string
 	dir    string
 	client *cni.Client
+	stop   func()
 }
 
 func (c *cluster) node(name string) *node {
@@ -205,6 +206,8 @@ func (c *cluster) node(name string) *node {
 	c.daemonPod("holdfast-controller-"+name, "controller", name)
 	c.must(os.Mkdir(n.netns(), 0o700))
 	n.start()
+	c.Cleanup(func() { n.stop() })
+	n.awaitAgent()
 	return n
 }
 
@@ -258,7 +261,7 @@ func (n *node) options(program string) daemon.Options {
 	}
 }
 
-// start runs the agent and a controller beside it until the test ends.
+// start runs the agent and a controller beside it until stop is called.
 func (n *node) start() {
 	n.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -276,12 +279,16 @@ func (n *node) start() {
 	programs.Go(func() error {
 		return controller.Run(ctx, asController, controller.Options{Options: n.options("holdfast-controller")}, config, log)
 	})
-	n.Cleanup(sync.OnceFunc(func() {
+	n.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := programs.Wait(); err != nil {
 			n.Errorf("a program of %s ended: %v", n.name, err)
 		}
-	}))
+	})
+}
+
+func (n *node) awaitAgent() {
+	n.Helper()
 	n.await("the agent of "+n.name+" is ready", func() bool {
 		s, err := n.client.Status(n.Context())
 		return err == nil && s.Ready

@@ -305,7 +305,7 @@ func orphanAndReturn(a, b *node) {
 	a.await("the address of the surplus pod is released", func() bool { return !a.isPinned(surplus.addrs[0]) })
 }
 
-func orphanAndExpire(a, _ *node) {
+func orphanAndExpire(a, b *node) {
 	a.createSetWithPool("es", "10.155.11.1-10.155.11.9", 2)
 	expired, released := a.startMember("es-0"), a.startMember("es-1")
 	a.orphanPods("es", expired, released)
@@ -322,6 +322,13 @@ func orphanAndExpire(a, _ *node) {
 	if _, out, _ := a.run("check", "--lasting", "0s"); strings.Contains(out, "renumber/es-") {
 		a.Errorf("check finds fault with the orphans: %s", out)
 	}
+	// After a week no controller remembers the StatefulSet, and only the endpoints say how long their addresses stay.
+	a.stop()
+	b.stop()
+	a.start()
+	b.start()
+	a.awaitAgent()
+	b.awaitAgent()
 	since := time.Now().Add(-identity.OrphanRetentionPeriod - time.Hour).UTC().Format(time.RFC3339)
 	_, err := a.kinds.Endpoints(a.namespace).Patch(a.Context(), "es-0", types.MergePatchType,
 		fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, identity.RetainedSinceAnnotation, since), metav1.PatchOptions{})
