@@ -69,13 +69,17 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 	defer a.replaying.Store(false)
 	holdEnd, endpointsEnd := a.Now().Add(hold), a.Now().Add(restore.JournalReplayWait)
 	var left []netip.Prefix
-	replayed := journalLost
+	leased, replayed := journalLost, journalLost
 	unfinished := func() bool { return !replayed || a.Now().Before(holdEnd) }
 	for ctx.Err() == nil && unfinished() {
 		var err error
-		if replayed {
+		if leased {
 			left, err = a.lessee.Restate(ctx, left, false)
-		} else if left, err = a.replayLeases(ctx); err == nil {
+		} else {
+			left, err = a.replayLeases(ctx)
+			leased = err == nil
+		}
+		if err == nil && !replayed {
 			err = a.replayEndpoints(ctx, endpointsEnd)
 		}
 		if err != nil && ctx.Err() == nil {
