@@ -184,7 +184,8 @@
 //	                             taking over
 //	                             the node of a pod that asks for a static address: create it for
 //	                             that pod, whichever node leases the address; likewise the node of a
-//	                             pod whose address another node leases after a restore
+//	                             pod whose address another node leases after a restore, or after the
+//	                             deletion of its block
 //	                             the lessee: create and remove the pin of an external host, and of
 //	                             an address of its own interface
 //	                             the surveyor: create it for an address that a pod had before any
@@ -413,7 +414,8 @@
 //   - Leases of addresses that the journal does not have end. Another node may have
 //     claimed them since the snapshot.
 //   - Addresses that it has are leased again. If another node leases one of them by the
-//     restored state, that node yields it when it replays its own journal.
+//     restored state, that node yields it when it replays its own journal. Until then an
+//     address in use is pinned to its single pod, so that no third node claims it.
 //   - Assigned and retained addresses of identities are pinned again. A pin that the
 //     restored state has for another identity is older, and goes. An address that was free
 //     goes back to the identity that has it by the restored state.
@@ -567,7 +569,8 @@
 //     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, or that an earlier
 //     Node object of its machine leases. That of a StatefulSet's waiting pod may keep a released address until that pod starts.
 //   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
-//     publish only those that are pinned.
+//     publish only those that are pinned. If a restored snapshot is older than that change, the pod's endpoint may
+//     still record a kept address.
 //   - While a pod from an export starts, the status of its endpoint also lists the exported addresses of its other
 //     interfaces, even those that it cannot get.
 //

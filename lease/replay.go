@@ -146,7 +146,7 @@ func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool
 		switch here := lessee.UID == node.UID; {
 		case leased && !here && !mayTakeOver:
 			if waiting |= at; e.State == Assigned && !e.Prepared() && !e.Moved {
-				b.Hold(e.Addr, Holder{Kind: HolderPod, Namespace: e.Namespace, Name: e.PodName(), Interface: e.Owner.Interface}.Identity())
+				b.Hold(e.Addr, singlePodIdentity(e.Namespace, e.PodName(), e.Owner.Interface))
 			}
 			continue
 		case pinned && !here && moved:

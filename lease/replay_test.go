@@ -198,6 +198,23 @@ func TestAddressThatAnotherNodeHadNotGivenBackIsLeasedLater(t *testing.T) {
 	})
 }
 
+func TestAddressInUseIsPinnedWhileAnotherNodeLeasesItInANewBlock(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		addr := a.add(w.pod("one", a), pool("p", 0, "10.0.0.1-10.0.0.1")).addrs[0]
+		if err := w.cluster.DeleteBlock(w.Context(), w.block(addr)); err != nil {
+			t.Fatal(err)
+		}
+		b.del(b.add(w.pod("other", b), pool("p", 0, "10.0.0.1-10.0.0.1")))
+		if left, err := a.Reclaim(w.Context(), []netip.Prefix{lease.BlockOf(addr)}); err != nil || len(left) != 1 {
+			t.Errorf("left %v, %v while the other node leases the address", left, err)
+		}
+		if pin, _ := w.pinAt(addr); pin.Holder().Kind != lease.HolderPod || pin.Holder().Name != "one" {
+			t.Errorf("the address has the pin %+v, want that of its pod", pin)
+		}
+	})
+}
+
 func (w *world) pinAt(addr netip.Addr) (lease.Pin, bool) {
 	b := w.block(addr)
 	return b.PinAt(addr)

@@ -101,8 +101,11 @@ func (r *Request) recoverPinMissingFromEndpoint(err error, families [][]Pool) bo
 // waitingPodIdentity returns the owner to which a static address is pinned while the pod waits for it:
 // [Request.HeldFor] if that is set, or else the pod itself.
 func (r *Request) waitingPodIdentity() Identity {
-	pod := Holder{Kind: HolderPod, Namespace: r.Namespace, Name: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface}
-	return cmp.Or(r.HeldFor, pod.Identity())
+	return cmp.Or(r.HeldFor, singlePodIdentity(r.Namespace, cmp.Or(r.Bearer, r.Pod), r.Owner.Interface))
+}
+
+func singlePodIdentity(namespace, pod, ifname string) Identity {
+	return Holder{Kind: HolderPod, Namespace: namespace, Name: pod, Interface: ifname}.Identity()
 }
 
 // pickStaticAddr reserves a static address and returns a journal entry for it. It fails with a [*TakenError] if

@@ -266,8 +266,8 @@ func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	switch {
 	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
 		return true
-	case h.setBacks > 0 && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key():
-		return true // The snapshot has another node's lease, and the pin keeps the address until that ends.
+	case h.allows(pinnedUntilLeased, h.setBacks > 0 && at.Name != p.node.name && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
+		return true
 	case p.sticky() && !isPinnedLater:
 		return h.mayLose(p)
 	case at.Name == p.node.name:
@@ -326,8 +326,8 @@ func (h *sim) agree() {
 			continue // the endpoint shows one of them
 		}
 		e := endpoints[p.identity()]
-		mayBeAdoptedInJournal := p.restored && !p.sticky() && h.setBacks > 0 // The snapshot may be older than the adoption.
-		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() && !mayBeAdoptedInJournal {
+		if e.PodUID != p.uid || e.Node != p.node.name ||
+			e.Sticky != p.sticky() && !h.allows(adoptedAfterSnapshot, p.restored && e.Sticky && h.setBacks > 0) {
 			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
 		h.checkOwner(p, &e)

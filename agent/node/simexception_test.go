@@ -20,6 +20,7 @@ const (
 	tenantPlaysAMachine simException = "tenant-plays-a-machine: that migrates has two pods with its address"
 	doubledInARestore   simException = "doubled-in-a-restore: Some [restores of etcd]"
 	unleasedUntilReplay simException = "unleased-until-replay: Some [restores of etcd]"
+	pinnedUntilLeased   simException = "pinned-until-leased: address in use is pinned to its single pod"
 	restoreNotAnnounced simException = "restore-not-announced: Some [restores of etcd]"
 
 	// Promise 2.
@@ -56,6 +57,7 @@ const (
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
 	listedOfEarlierNode       simException = "listed-of-earlier-node: or that an earlier Node object of its machine leases"
 	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
+	adoptedAfterSnapshot      simException = "adopted-after-snapshot: If a restored snapshot is older than that change"
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
 )
 
