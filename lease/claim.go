@@ -70,6 +70,8 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 //  3. Search the LeasedOut ones. The mark may be stale, so they are not skipped, and no
 //     pod waits for them while another pool has an address.
 //  4. Claim from the listed blocks of the others.
+//
+// If all pools are exhausted, the pod may still have an address that is pinned to it (held.go).
 func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool) (Entry, error) {
 	if addr, ok := r.staticAddrFor(pools); ok {
 		return l.pickStaticAddr(ctx, r, pools, addr)
@@ -103,6 +105,9 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool
 	}
 	if errs != nil {
 		return Entry{}, errs
+	}
+	if e, ok, err := l.pickHeldAddr(ctx, r, pools); ok || err != nil {
+		return e, err
 	}
 	exhausted := &ExhaustedError{}
 	for _, p := range pools {
@@ -176,8 +181,8 @@ func (l *Lessee) hasBeenFreeLonger(x, y netip.Addr) bool {
 
 // freeBlockSearch is the state of this node's searches for addresses to claim.
 type freeBlockSearch struct {
-	// fullUntil records until when a pool's part of a block is cached as full.
-	fullUntil map[poolAndBlockKey]time.Time
+	// full has the parts of blocks that are cached as full.
+	full map[poolAndBlockKey]fullBlock
 	// cursors maps a pool's name to the position at which its next search continues.
 	cursors map[string]uint64
 	// listedAt maps a pool's name to the time when its blocks with free addresses were last listed.
@@ -188,7 +193,7 @@ type freeBlockSearch struct {
 
 func newFreeBlockSearch() freeBlockSearch {
 	return freeBlockSearch{
-		fullUntil: map[poolAndBlockKey]time.Time{}, cursors: map[string]uint64{},
+		full: map[poolAndBlockKey]fullBlock{}, cursors: map[string]uint64{},
 		listedAt: map[string]time.Time{}, claims: map[sharedClaimKey]*claimInFlight{},
 	}
 }
@@ -339,12 +344,12 @@ func (l *Lessee) claimByScanningPool(ctx context.Context, p Pool, waiting func()
 			l.setPoolScanPosition(p.Name, at)
 			return 0, fmt.Errorf("pool %q: %w", p.Name, ErrSearching)
 		}
-		got, err := l.claimInBlock(ctx, prefix, p, waiting)
+		got, held, err := l.claimInBlock(ctx, prefix, p, waiting)
 		if err != nil || got > 0 {
 			l.setPoolScanPosition(p.Name, at)
 			return got, err
 		}
-		l.markBlockFull(prefix, p, walk.totalBlocks)
+		l.markBlockFull(prefix, p, walk.totalBlocks, held)
 	}
 	return 0, nil
 }
@@ -363,12 +368,13 @@ func (l *Lessee) setPoolScanPosition(pool string, position uint64) {
 	l.search.cursors[pool] = position
 }
 
-// claimInBlock leases addresses of the pool in one block, and returns how many it leased.
-func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (int, error) {
+// claimInBlock leases addresses of the pool in one block, and returns how many it leased, and the block's pins of
+// single pods.
+func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (n int, held []Pin, err error) {
 	var got, had Set
 	sawBlock := false
-	err := l.updateBlock(ctx, prefix, func(b *Block) error {
-		if !sawBlock {
+	err = l.updateBlock(ctx, prefix, func(b *Block) error {
+		if held = b.pinsOfSinglePods(); !sawBlock {
 			sawBlock, had = true, b.LeasedTo(l.node.UID)
 		}
 		// An earlier attempt whose response was lost may have taken effect. Its addresses are enough, and a
@@ -380,7 +386,7 @@ func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, 
 		got = b.Claim(l.node, want.First(max(waiting(), p.Plenty)))
 		return nil
 	})
-	return got.Len(), err
+	return got.Len(), held, err
 }
 
 // addrsInRanges returns the addresses of the block that are in ranges.
@@ -412,12 +418,12 @@ func (l *Lessee) isBlockMarkedFull(prefix netip.Prefix, p Pool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	key := keyOfPoolAndBlock(p, prefix)
-	until, ok := l.search.fullUntil[key]
+	full, ok := l.search.full[key]
 	if !ok {
 		return false
 	}
-	if l.now().After(until) {
-		delete(l.search.fullUntil, key)
+	if l.now().After(full.until) {
+		delete(l.search.full, key)
 		return false
 	}
 	b := l.blocks[prefix].block
@@ -426,12 +432,12 @@ func (l *Lessee) isBlockMarkedFull(prefix netip.Prefix, p Pool) bool {
 
 // markBlockFull caches the pool's part of a block as full, for a time that grows with total, the number of blocks
 // in the pool.
-func (l *Lessee) markBlockFull(prefix netip.Prefix, p Pool, total uint64) {
+func (l *Lessee) markBlockFull(prefix netip.Prefix, p Pool, total uint64, held []Pin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	pause := maxFullMarkTTL
 	if total < uint64(maxFullMarkTTL/fullMarkTTLPerPoolBlock) {
 		pause = fullMarkTTLPerPoolBlock * time.Duration(total)
 	}
-	l.search.fullUntil[keyOfPoolAndBlock(p, prefix)] = l.now().Add(pause)
+	l.search.full[keyOfPoolAndBlock(p, prefix)] = fullBlock{l.now().Add(pause), held}
 }

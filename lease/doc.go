@@ -28,7 +28,8 @@
 //     and the endpoint has to stay with it ([Endpoint].RetainedAfter).
 //   - A pod may have its address from before any node leased it: from another IPAM, or
 //     from a backup. The address is then pinned to that single pod ([HolderPod], [Block.Hold]),
-//     and the pin goes when the pod no longer has the address.
+//     and the pin goes when the pod no longer has the address. If the pools are exhausted, the
+//     next sandbox of that name gets the address.
 //   - A pod may ask for a static address ([Request.Chosen]). If the address is in use, it is
 //     pinned to that single pod, so that no other pod gets it next. Such a pin may also be there
 //     before the pod, in the name of an IPAMClaim ([Request.HeldFor]).
@@ -582,7 +583,7 @@
 // Begin with block.go (shared state), journal.go (the node's state) and cluster.go (possible errors). Then
 // read lessee.go (ADD and DEL), identity.go, place.go, takeover.go, placenew.go, match.go, bearers.go,
 // ahead.go and adopt.go (identities), claim.go, static.go, pinrequest.go, yield.go, tidy.go, reaffirm.go and inherit.go.
-// freeblocks.go and waitqueue.go are for exhausted pools. The name of each test states what it checks.
+// freeblocks.go, held.go and waitqueue.go are for exhausted pools. The name of each test states what it checks.
 // Package agent/node simulates whole clusters (sim_test.go) and checks the promises of the README in them,
 // and model/ checks small clusters in every order of events.
 package lease

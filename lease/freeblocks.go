@@ -77,7 +77,7 @@ func (l *Lessee) claimFromListedBlocks(ctx context.Context, p Pool, waiting func
 			continue
 		}
 		l.unmarkBlockFull(b.prefix, p)
-		got, err := l.claimInBlock(ctx, b.prefix, p, missing)
+		got, _, err := l.claimInBlock(ctx, b.prefix, p, missing)
 		total += got
 		if err != nil || missing() <= 0 {
 			return total, err
@@ -113,5 +113,5 @@ func (l *Lessee) shuffleForNode(blocks []Block) []Block {
 func (l *Lessee) unmarkBlockFull(prefix netip.Prefix, p Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.search.fullUntil, keyOfPoolAndBlock(p, prefix))
+	delete(l.search.full, keyOfPoolAndBlock(p, prefix))
 }

@@ -41,6 +41,39 @@ func TestAddressThatAPodHadBeforeIsNeverAssigned(t *testing.T) {
 	})
 }
 
+func TestPodInAnExhaustedPoolGetsTheAddressThatIsPinnedToIt(t *testing.T) {
+	for name, newPod := range map[string]func(*world, *node) pod{
+		"a pod":               func(w *world, on *node) pod { return w.pod("web-0", on) },
+		"a StatefulSet's pod": func(w *world, on *node) pod { return w.member("web-0", on) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			history(t, func(w *world) {
+				w.hold("10.0.0.1", singlePod("other"))
+				w.hold("10.0.0.17", singlePod("web-0"))
+				a := w.node("a")
+				s := a.add(newPod(w, a), pool("p", 0, "10.0.0.1-10.0.0.1", "10.0.0.17-10.0.0.17"))
+				w.wantAddrs(s.addrs, []netip.Addr{addr("10.0.0.17")})
+				if pin, _ := w.pinAt(s.addrs[0]); pin.Holder().Kind == lease.HolderPod {
+					w.Errorf("the pin of the single pod is left\n%s", w)
+				}
+			})
+		})
+	}
+}
+
+func TestPodGetsNoAddressThatIsPinnedToAnotherOfItsInterfaces(t *testing.T) {
+	history(t, func(w *world) {
+		running := singlePod("old")
+		running.Interface = "net7"
+		w.hold("10.0.0.1", running)
+		a := w.node("a")
+		_, err := a.tryAdd(w.Context(), w.pod("old", a), pool("p", 0, "10.0.0.1-10.0.0.1"))
+		if exhausted := new(*lease.ExhaustedError); !errors.As(err, exhausted) {
+			w.Errorf("the ADD ends with %v", err)
+		}
+	})
+}
+
 // A node may have leased the address ahead of need before it was known that a pod has it.
 func TestLesseeKeepsAnAddressThatAPodHadBeforeOutOfUse(t *testing.T) {
 	history(t, func(w *world) {

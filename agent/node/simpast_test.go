@@ -72,11 +72,10 @@ func (h *sim) foundTakenOver() {
 		return
 	}
 	p, n := h.member(h.sets[0], 0), h.nodes[0]
-	p.set, p.fromBefore = h.sets[0], true
+	p.set = h.sets[0]
 	p.attach(inNet(h.seed%2 == 1))
 	h.create(p)
-	p.node = n
-	p.sandbox = &simSandbox{container: "old", nodeUID: n.uid(h), begun: time.Now(), addrs: map[string][]netip.Addr{}}
+	h.runFromBefore(p, n, netip.MustParseAddr("10.0.0.12"), netip.MustParseAddr("10.0.0.18"))
 	endpoint := &v2beta1.SpiderEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: p.name, Finalizers: []string{v2beta1.Finalizer}},
 		Status: v2beta1.EndpointStatus{
@@ -84,20 +83,28 @@ func (h *sim) foundTakenOver() {
 			OwnerControllerType: "StatefulSet", OwnerControllerName: p.set.name,
 		},
 	}
-	for i, ifname := range p.interfaces {
-		addr := netip.MustParseAddr([]string{"10.0.0.12", "10.0.0.18"}[i])
-		p.sandbox.addrs[ifname] = []netip.Addr{addr}
-		h.history = append(h.history, simEvent{addr, p.sandbox.container, "", true, 0, 0})
+	for _, ifname := range p.interfaces {
+		addr := p.sandbox.addrs[ifname][0]
 		h.home[simPlace{p.name, ifname, true}] = simHome{addr: addr, network: simNet(), unrecorded: map[bool]string{true: p.uid}[p.set.template != nil]}
 		endpoint.Status.Current.IPs = append(endpoint.Status.Current.IPs, v2beta1.EndpointInterface{
 			Interface: ifname, IPv4: addr.String() + "/16", IPv4Pool: "four",
 		})
 	}
-	h.update(p, func(pod *corev1.Pod) { pod.Spec.NodeName = n.name })
 	h.api.Put("spiderendpoints", endpoint)
+	h.count("StatefulSet pod taken over")
+}
+
+// runFromBefore gives a pod a sandbox in which each interface has an address of another IPAM.
+func (h *sim) runFromBefore(p *simPod, n *simNode, addrs ...netip.Addr) {
+	p.node, p.fromBefore = n, true
+	p.sandbox = &simSandbox{container: "old", nodeUID: n.uid(h), begun: time.Now(), addrs: map[string][]netip.Addr{}}
+	for i, ifname := range p.interfaces {
+		p.sandbox.addrs[ifname] = []netip.Addr{addrs[i]}
+		h.history = append(h.history, simEvent{addrs[i], p.sandbox.container, "", true, 0, 0})
+	}
+	h.update(p, func(pod *corev1.Pod) { pod.Spec.NodeName = n.name })
 	h.report(p)
 	h.logf("pod %s has %v from another IPAM", p.name, p.sandbox.addrs)
-	h.count("StatefulSet pod taken over")
 }
 
 // strangerEnds ends a pod of another IPAM.

@@ -61,6 +61,18 @@ func TestScenario(t *testing.T) {
 				}
 			},
 			script: func(h *sim) { h.runOn("a", h.deploy(2)...) }},
+		"PodOfAnotherIPAMGetsANewSandboxInAFullPool": {
+			before: func(h *sim) {
+				h.putPool("storage", simStorage().subnet, "10.1.0.1")
+				h.runFromBefore(h.createPod(simNamespace, "old", simTemplate{simFirst: simStorage()}), h.nodeNamed("a"), addr("10.1.0.1"))
+			},
+			script: func(h *sim) {
+				p := h.pods["old"]
+				h.expect(h.pinAt(addr("10.1.0.1")).Holder().Kind == lease.HolderPod, "the survey has pinned the address")
+				h.kill(p)
+				h.serve()
+				h.expect(p.sandbox.whole(p) && p.uses(addr("10.1.0.1")), "the pod starts with the address")
+			}},
 		"SubnetGivesARestoredPodItsAddress": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			p := h.createWeb(simTemplate{simFirst: simApps()})
 			h.markAsRestored(p, addr("10.6.0.19"))

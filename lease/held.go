@@ -1,0 +1,75 @@
+package lease
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// The pin of a single pod ([HolderPod]) stays while a pod of that name has no other address. In an exhausted pool
+// that pod would wait for its own pin, as after the reboot of a node whose pods had their addresses from another
+// IPAM. So it gets the pinned address. The search that has found the pool exhausted has seen the pin.
+
+// fullBlock says until when a pool's part of a block is cached as full, and which single pods had pins in it.
+type fullBlock struct {
+	until time.Time
+	held  []Pin
+}
+
+func (b *Block) pinsOfSinglePods() []Pin {
+	return slices.DeleteFunc(slices.Clone(b.Pins), func(p Pin) bool { return p.Holder().Kind != HolderPod })
+}
+
+// pickHeldAddr leases and reserves an address of the exhausted pools that is pinned to the request's own pod and
+// interface. It returns false if there is none, or if another node has not yielded it yet.
+func (l *Lessee) pickHeldAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+	if r.ahead { // Only an ADD shows that the pod's earlier sandbox has ended.
+		return Entry{}, false, nil
+	}
+	for _, p := range pools {
+		addr, found := l.findHeldAddr(r.waitingPodIdentity(), p)
+		if !found {
+			continue
+		}
+		if ok, err = l.claimHeldAddr(ctx, r.waitingPodIdentity(), addr); ok || err != nil {
+			return r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr)), ok, err
+		}
+	}
+	return Entry{}, false, nil
+}
+
+// findHeldAddr returns the lowest address of a pool that the last search saw pinned to a pod.
+func (l *Lessee) findHeldAddr(pod Identity, p Pool) (addr netip.Addr, found bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, full := range l.search.full {
+		for _, pin := range full.held {
+			if pin.Identity == pod && p.Ranges.Contains(pin.Addr) && (!found || pin.Addr.Less(addr)) {
+				addr, found = pin.Addr, true
+			}
+		}
+	}
+	return addr, found
+}
+
+// claimHeldAddr leases and reserves an address, if it is still pinned to the pod.
+func (l *Lessee) claimHeldAddr(ctx context.Context, pod Identity, addr netip.Addr) (got bool, err error) {
+	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	if err != nil {
+		return false, err
+	}
+	defer done()
+	if _, unused := l.reserveAddrIfUnused(addr); !unused {
+		return false, nil
+	}
+	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+		pin, _ := b.PinAt(addr)
+		got = pin.Identity == pod && b.Choose(l.node, addr, pod, true)
+		return nil
+	})
+	if got = got && err == nil; !got {
+		l.unreserveAddrs([]Entry{{Addr: addr}})
+	}
+	return got, err
+}
