@@ -71,7 +71,7 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 //     pod waits for them while another pool has an address.
 //  4. Claim from the listed blocks of the others.
 //
-// If all pools are exhausted, the pod may still have an address that is pinned to it (held.go).
+// If these find no address, the pod gets one that is pinned to it (held.go).
 func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool) (Entry, error) {
 	if addr, ok := r.staticAddrFor(pools); ok {
 		return l.pickStaticAddr(ctx, r, pools, addr)
@@ -103,11 +103,13 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool
 			}
 		}
 	}
+	if clusterResponds {
+		if e, ok, err := l.pickHeldAddr(ctx, r, pools); ok || err != nil {
+			return e, err
+		}
+	}
 	if errs != nil {
 		return Entry{}, errs
-	}
-	if e, ok, err := l.pickHeldAddr(ctx, r, pools); ok || err != nil {
-		return e, err
 	}
 	exhausted := &ExhaustedError{}
 	for _, p := range pools {

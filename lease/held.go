@@ -9,7 +9,7 @@ import (
 
 // The pin of a single pod ([HolderPod]) stays while a pod of that name has no other address. In an exhausted pool
 // that pod would wait for its own pin, as after the reboot of a node whose pods had their addresses from another
-// IPAM. So it gets the pinned address. The search that has found the pool exhausted has seen the pin.
+// IPAM. So it gets the pinned address. The search for a free address has seen the pin.
 
 // fullBlock says until when a pool's part of a block is cached as full, and which single pods had pins in it.
 type fullBlock struct {
@@ -21,7 +21,7 @@ func (b *Block) pinsOfSinglePods() []Pin {
 	return slices.DeleteFunc(slices.Clone(b.Pins), func(p Pin) bool { return p.Holder().Kind != HolderPod })
 }
 
-// pickHeldAddr leases and reserves an address of the exhausted pools that is pinned to the request's own pod and
+// pickHeldAddr leases and reserves an address of the pools that is pinned to the request's own pod and
 // interface. It returns false if there is none, or if another node has not yielded it yet.
 func (l *Lessee) pickHeldAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	if r.ahead { // Only an ADD shows that the pod's earlier sandbox has ended.
