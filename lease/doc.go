@@ -174,7 +174,7 @@
 //	                             the node of a part: take over a pinned address that no node
 //	                             leases and no pod uses ([Lessee.Inherit])
 //	                             the fencer: end it when the node is gone, except for addresses
-//	                             that pods still hold
+//	                             that pods still hold, unless they are pinned to those single pods
 //	pin                          the lessee: create it, unmark it, withdraw one of a pod's name that
 //	                             no endpoint names, or one that was placed ahead of an ADD that did not come,
 //	                             remove an older one of another identity after a restore

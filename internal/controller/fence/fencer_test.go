@@ -346,7 +346,7 @@ func TestAddressThatAnIdentitysEndpointNamesIsInUseWithItsPinOnly(t *testing.T) 
 			{Interface: "net1", Addr: b.Addr(0)}, {Interface: "eth0", Addr: b.Addr(1)}, {Interface: "net1", Addr: b.Addr(2)},
 		}}
 		held := addressesUsedByPods{}
-		addEndpointAndStatusAddresses(pod, e, held)
+		(&goneNodePodAddresses{used: held}).addEndpointAndStatusAddresses(pod, e)
 		if diff := cmp.Diff(test.want, held.inBlock(&b), cmp.Comparer(func(x, y netip.Addr) bool { return x == y })); diff != "" {
 			t.Errorf("an endpoint %s (-want +got):\n%s", name, diff)
 		}
@@ -587,5 +587,25 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 	err := b.addPod(t.Context(), &pod)
 	if _, ok := b.used[addr]; !ok || err != nil {
 		t.Errorf("in use: %v, %v", b.used, err)
+	}
+}
+
+func TestAddressThatIsPinnedToItsSinglePodNeedsNoLease(t *testing.T) {
+	gone, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.6.168.101")
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "db-0"}, Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: addr.String()}}}}
+	for pinnedTo, wantLease := range map[string]bool{"db-0": false, "a-pod-that-waits": true} {
+		b, err := lease.NewBlock(lease.BlockOf(addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Choose(gone, addr, lease.Identity{}, true)
+		b.Hold(addr, lease.Holder{Kind: lease.HolderPod, Namespace: "default", Name: pinnedTo, Interface: "eth0"}.Identity())
+		pods := (&Fencer{Cluster: leasetest.NewCluster(nil)}).newGoneNodePodAddresses(gone, time.Now(), []lease.Block{b})
+		if err := pods.addPod(t.Context(), pod); err != nil {
+			t.Fatal(err)
+		}
+		if got := pods.used.inBlock(&b)[addr]; got != wantLease {
+			t.Errorf("with a pin of %s the lease stays: %v, want %v", pinnedTo, got, wantLease)
+		}
 	}
 }

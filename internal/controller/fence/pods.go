@@ -29,6 +29,8 @@ type goneNodePodAddresses struct {
 	// leased lists the node's addresses. goneSince is when the node was first seen gone.
 	leased    []netip.Addr
 	goneSince time.Time
+	// pinnedTo has the holders of these addresses' pins.
+	pinnedTo map[netip.Addr]lease.Holder
 	// successor is a newer Node that has the name of the node that is gone, or nil. outOfService is set if
 	// the original Node still exists and is tainted as out of service.
 	successor    *corev1.Node
@@ -41,14 +43,15 @@ type goneNodePodAddresses struct {
 }
 
 func (f *Fencer) newGoneNodePodAddresses(lessee lease.Node, since time.Time, blocks []lease.Block) *goneNodePodAddresses {
-	b := &goneNodePodAddresses{cluster: f.Cluster, goneSince: since, used: addressesUsedByPods{}}
+	b := &goneNodePodAddresses{cluster: f.Cluster, goneSince: since, pinnedTo: map[netip.Addr]lease.Holder{}, used: addressesUsedByPods{}}
 	b.namespaceMayUse = func(context.Context, string, netip.Addr) (bool, error) { return true, nil }
 	if f.Access != nil {
 		b.namespaceMayUse = f.Access()
 	}
 	for _, block := range blocks {
 		for offset := range block.LeasedTo(lessee.UID).Offsets() {
-			b.leased = append(b.leased, block.Addr(offset))
+			pin, _ := block.PinAt(block.Addr(offset))
+			b.leased, b.pinnedTo[block.Addr(offset)] = append(b.leased, block.Addr(offset)), pin.Holder()
 		}
 	}
 	return b
@@ -90,7 +93,7 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return fmt.Errorf("read endpoint %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
-	interfaces, others := addEndpointAndStatusAddresses(pod, &e, b.used)
+	interfaces, others := b.addEndpointAndStatusAddresses(pod, &e)
 	mayHaveSandbox := cluster.HadSandbox(pod) || !b.outOfService
 	if !allInterfacesKnown(pod, interfaces) && mayHaveSandbox {
 		others, b.unknownErr = b.leased, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, errPodAddressesUnknown)
@@ -157,7 +160,10 @@ func isConfirmedByReplacementNode(successor *corev1.Node, since metav1.Time) boo
 // lists the addresses that appear only in Multus' network-status annotation, which a tenant can write
 // (multi-network specification 1.3, section 5). interfaces is the highest number of interfaces that the
 // endpoint, the status or the annotation lists.
-func addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint, used addressesUsedByPods) (interfaces int, unverified []netip.Addr) {
+//
+// An address that is pinned to this single pod needs no lease, because the pin lasts while the pod has it. After a
+// restore of etcd, a newer Node of the same name may wait for that lease.
+func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint) (interfaces int, unverified []netip.Addr) {
 	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}}
 	names := map[string]bool{}
 	if e.PodUID == string(pod.UID) {
@@ -169,14 +175,15 @@ func addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint, used addr
 		}
 	}
 	for addr, evidence := range holder.Find(records, holder.PolicyForPodAddressesInUse()).Holders() {
-		_, known := used[addr]
-		switch {
+		_, known := b.used[addr]
+		switch pin := b.pinnedTo[addr]; {
+		case pin.Kind == lease.HolderPod && pin.Namespace == pod.Namespace && pin.Name == pod.Name:
 		case evidence.Unverified:
 			unverified = append(unverified, addr)
 		case evidence.InStatus || !evidence.Holder.OutlivesPod():
-			used[addr] = lease.Identity{}
+			b.used[addr] = lease.Identity{}
 		case !known:
-			used[addr] = evidence.Holder.Identity()
+			b.used[addr] = evidence.Holder.Identity()
 		}
 	}
 	interfaces = max(len(names), min(len(records.Pods[0].Addresses), 1))
