@@ -123,7 +123,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	for _, addr := range addrs {
 		h.history = append(h.history, simEvent{addr, s.container, p.holder(), true, begun, h.steps})
 		stored := slices.ContainsFunc(p.node.disk.Entries(), func(d lease.Entry) bool {
-			return d.Addr == addr && d.State == lease.Assigned && d.Owner == lease.Owner{PodUID: p.uid, Interface: ifname}
+			return d.Addr == addr && d.State == lease.Assigned && (d.Owner == lease.Owner{PodUID: p.uid, Interface: ifname} || h.hasOvertaken(d.Owner.PodUID, p))
 		})
 		if !stored {
 			h.fail("%s was answered with %s, which is not on disk", s.container, addr)
@@ -258,6 +258,13 @@ func (h *sim) mayShare(p, other *simPod) bool {
 	return p.holder() == other.holder() && (h.allows(tenantPlaysAMachine, p.hostile()) || h.allows(machineMigrates, p.machine != nil))
 }
 
+// hasOvertaken reports whether the pod with a UID may have got the address of p while the answer for p was on its way.
+// Journal and log then have only the later of the machine's pods.
+func (h *sim) hasOvertaken(uid string, p *simPod) bool {
+	later := h.every[uid]
+	return later != nil && later != p && h.mayShare(p, later)
+}
+
 // hasRight reports whether the blocks say that the pod may use the address.
 func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	at, _ := b.LesseeOf(addr)
@@ -266,7 +273,7 @@ func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	switch {
 	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
 		return true
-	case h.allows(pinnedUntilLeased, h.setBacks > 0 && at.Name != p.node.name && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
+	case h.allows(pinnedUntilLeased, h.setBacks > 0 && at.UID != p.sandbox.nodeUID && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
 		return true
 	case p.sticky() && !isPinnedLater:
 		return h.mayLose(p)

@@ -111,7 +111,7 @@ func (h *sim) checkAnswerIsLogged(p *simPod, ifname string, got *cni.AddResult) 
 	h.readAssignmentLines(p.node)
 	for _, a := range got.Addresses {
 		r := p.node.assignments.open[a.Prefix.Addr()]
-		if r.PodUID != p.uid || r.Namespace != p.namespace || r.Pod != p.name || r.Interface != ifname {
+		if isOwn := r.PodUID == p.uid && r.Namespace == p.namespace && r.Pod == p.name && r.Interface == ifname; !isOwn && !h.hasOvertaken(r.PodUID, p) {
 			h.fail("%s of %s was answered with %s, and the log says %+v", ifname, p.name, a.Prefix, r)
 		}
 	}
