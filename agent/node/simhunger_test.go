@@ -140,7 +140,8 @@ func (h *sim) mayStayLeased(lessee lease.Node, addr netip.Addr) bool {
 	mayHaveIt := func(name string) bool {
 		p := h.pods[name]
 		isFromThen := p.sandbox != nil && p.sandbox.nodeUID == lessee.UID
-		return p.node == n && !p.hostile() && (isFromThen || p.ranWith[addr] || !p.sandbox.whole(p) || h.mayLose(p))
+		isUnknown := !p.sandbox.whole(p) || p.withoutMultus // No object has the addresses of its networks.
+		return p.node == n && !p.hostile() && (isFromThen || p.ranWith[addr] || isUnknown || h.mayLose(p))
 	}
 	return h.allows(leasesHeldDown, time.Since(n.registered) < h.config.HoldDown.Duration+time.Minute) ||
 		h.allows(podKeepsLostNodesLeases, isTenantThere || slices.ContainsFunc(h.names(), mayHaveIt))

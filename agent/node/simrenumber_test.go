@@ -55,7 +55,9 @@ func (h *sim) requestSomeRenumbering() {
 func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress, into string) bool {
 	stored, _ := cluster.DecodeAddressConfig(a.Detail)
 	pool := h.pool(stored.Pool).DeepCopy()
-	if pool == nil || a.Parked() {
+	pinned := h.pinAt(a.Addr).Holder()
+	isOfOther := pinned.OutlivesPod() && pinned.Key() != e.Namespace+"/"+e.Pod // The command names the holder of the pin.
+	if pool == nil || a.Parked() || isOfOther {
 		return false
 	}
 	r := renumber.Request{
