@@ -155,6 +155,7 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 	if err != nil {
 		return nil, err
 	}
+	pins := r.Pins()
 	for _, e := range endpoints {
 		set, _, ordered := identity.SplitStatefulSetPodName(e.Pod)
 		var own []keptAddress
@@ -178,6 +179,9 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 				}})
 			}
 		}
+		if own, err = dropAddressesOfOthers(ctx, pins, own); err != nil {
+			return nil, err
+		}
 		if len(own) == 0 {
 			continue
 		}
@@ -193,6 +197,21 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 		return nil, fmt.Errorf("%s keeps no such address: check -n and --interface; a pod that keeps no address gets a new one whenever it is recreated", arg)
 	}
 	return kept, nil
+}
+
+// dropAddressesOfOthers drops the addresses that an endpoint lists although another holder keeps them, as after a refused
+// request of an export. A pool stores one request for each address, and that belongs to the holder.
+func dropAddressesOfOthers(ctx context.Context, pins reader.Pins, listed []keptAddress) (own []keptAddress, err error) {
+	for _, k := range listed {
+		holder, err := pins.HolderOf(ctx, k.Address)
+		if err != nil {
+			return nil, err
+		}
+		if !holder.OutlivesPod() || holder.Namespace == k.Namespace && holder.Name == k.Name {
+			own = append(own, k)
+		}
+	}
+	return own, nil
 }
 
 // addPods completes the addresses of one SpiderEndpoint with the facts about its current and next pod.

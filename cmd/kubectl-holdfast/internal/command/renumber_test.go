@@ -32,6 +32,7 @@ func TestKeptAddresses(t *testing.T) {
 		"a dual-stack pod gets two new addresses on another node":            renumberDualStackElsewhere,
 		"a pod without a new address starts with its old one":                renumberWithFallback,
 		"a dry run and a withdrawn request change no address":                renumberInVain,
+		"an endpoint that lists another pod's address gets no request":       renumberOnlyTheHolder,
 		"the printed command restarts the pod":                               renumberPrintsRestart,
 		"a launcher pod stands for its machine":                              renumberLauncher,
 		"orphaned pods keep their addresses until the StatefulSet is back":   orphanAndReturn,
@@ -227,6 +228,25 @@ func renumberInVain(a, _ *node) {
 	if second := first.restartOn(a); second.addrs[0] != first.addrs[0] {
 		a.Errorf("the pods had %s and %s", first.addrs, second.addrs)
 	}
+}
+
+func renumberOnlyTheHolder(a, _ *node) {
+	a.createSetWithPool("holder", "10.155.14.1-10.155.14.9", 1)
+	addr := a.startMember("holder-0").addrs[0]
+	endpoints := a.kinds.Endpoints(a.namespace)
+	stored, err := endpoints.Get(a.Context(), "holder-0", metav1.GetOptions{})
+	a.must(err)
+	exported := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "later-0"}, Status: stored.Status}
+	exported.Status.Current.UID, exported.Status.Current.Node, exported.Status.OwnerControllerName = "", "", "later"
+	_, err = endpoints.Create(a.Context(), exported, metav1.CreateOptions{})
+	a.must(err)
+	a.ok("renumber", addr)
+	pool, err := a.kinds.IPPools().Get(a.Context(), "renumber-holder", metav1.GetOptions{})
+	a.must(err)
+	if requests := renumber.RequestsIn(pool); len(requests) != 1 || requests[0].Name != "holder-0" {
+		a.Errorf("the pool has the requests %+v, want one for holder-0", requests)
+	}
+	a.says("renumber pod/later-0 --cancel", 1, "keeps no such address")
 }
 
 func renumberPrintsRestart(a, _ *node) {

@@ -35,14 +35,33 @@ func (r *Reader) ListKeptEndpoints(ctx context.Context, namespace string) (kept 
 	return kept, nil
 }
 
+// Pins reads the pins of addresses, and each block once.
+type Pins struct {
+	reader *Reader
+	blocks map[netip.Prefix]lease.Block
+}
+
+// Pins returns a reader of pins that has read nothing yet.
+func (r *Reader) Pins() Pins { return Pins{r, map[netip.Prefix]lease.Block{}} }
+
+// HolderOf returns the holder to which an address is pinned, or the zero value.
+func (p Pins) HolderOf(ctx context.Context, addr netip.Addr) (lease.Holder, error) {
+	b, ok := p.blocks[lease.BlockOf(addr)]
+	if !ok {
+		var err error
+		if b, err = p.reader.api.Block(ctx, lease.Name(lease.BlockOf(addr))); cluster.IgnoreNotFound(err) != nil {
+			return lease.Holder{}, p.reader.explainAPIError("IPBlocks", err)
+		}
+		p.blocks[lease.BlockOf(addr)] = b
+	}
+	pin, _ := b.PinAt(addr)
+	return pin.Holder(), nil
+}
+
 // NamespaceKeepingAddress returns the namespace of the pod name or virtual machine that an address is pinned to.
 func (r *Reader) NamespaceKeepingAddress(ctx context.Context, addr netip.Addr) (string, error) {
-	b, err := r.api.Block(ctx, lease.Name(lease.BlockOf(addr)))
-	if cluster.IgnoreNotFound(err) != nil {
-		return "", r.explainAPIError("IPBlocks", err)
-	}
-	if pin, ok := b.PinAt(addr); ok && pin.Holder().OutlivesPod() {
-		return pin.Identity.Namespace, nil
+	if holder, err := r.Pins().HolderOf(ctx, addr); err != nil || holder.OutlivesPod() {
+		return holder.Namespace, err
 	}
 	return "", fmt.Errorf("no pod keeps %[1]s beyond its own end: kubectl holdfast show %[1]s says who has it", addr)
 }
