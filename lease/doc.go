@@ -527,8 +527,8 @@
 //
 // A kept address can be lost:
 //
-//   - After any restore, a kept address can be lost if no pod runs with it, or if the pod's networks have changed
-//     since the snapshot.
+//   - After any restore, a kept address can be lost if no pod runs with it, or if the pod's networks or its
+//     IPAMClaim have changed since the snapshot.
 //   - The StatefulSet is deleted before a controller has noted its retention in the endpoints, and that controller
 //     ends or misses the deletion.
 //   - A deletion with --cascade=orphan is noticed by the controller, or by the agent of a pod that runs. If neither

@@ -206,11 +206,18 @@ func (h *sim) restorePods() {
 // isStranger reports whether a pod is one of another IPAM.
 func isStranger(name string) bool { return strings.HasPrefix(name, "old-") }
 
-// restoreHomes drops the homes that no journal has. They are known to the API server alone.
+// isOverriddenByClaim reports whether the IPAMClaim of a machine names another IPv4 address than its home.
+func (h *sim) isOverriddenByClaim(at simPlace, home simHome) bool {
+	return at.is4 && slices.ContainsFunc(h.machines, func(m *simMachine) bool {
+		return m.name == at.identity && h.claim(m) != nil && home.addr != h.staticOf(m) && slices.Contains(h.claim(m).Status.IPs, h.staticOf(m).String()+"/16")
+	})
+}
+
+// restoreHomes drops the homes that no journal has, and those that the snapshot's requests override.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
 	h.waiveHomes(homeLostInARestore, func(at simPlace, home simHome) bool {
-		return h.rehomed[at.identity] || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
 				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&
 					(e.State == lease.Assigned || e.State == lease.Retained)
