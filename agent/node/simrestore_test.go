@@ -317,6 +317,26 @@ func TestScenarioOfRestores(t *testing.T) {
 			h.settle()
 			h.expect(h.pinAt(addr).Identity == lease.Identity{}, "the pin goes when the pod's node has the lease")
 		}},
+		"EndpointIsWrittenAgainForTheLaterPodOfItsName": {script: func(h *sim) {
+			first := h.createWeb(simTemplate{simFirst: simStorage()})
+			h.runOn("a", first)
+			h.sets[0].template = inNet(false)
+			h.scale(h.sets[0], 0, 1)
+			h.outlive(first)
+			h.control()
+			next := h.pods["web-0"]
+			h.bind(next, first.node)
+			snapshot := h.api.Version()
+			for h.due(next) || next.adding != nil {
+				h.lookAfter(next)
+				h.drain()
+			}
+			h.expect(len(first.node.agent.lessee.OfPod(first.uid)) == 1, "the journal still has the first pod's address")
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			e, _ := h.storedEndpoint(simNamespace, "web-0")
+			h.expect(e.PodUID == next.uid && e.Has(next.addresses()[0]), "the endpoint has the address of the next pod: %+v", e)
+		}},
 		"EndpointThatCannotBeWrittenAgainDoesNotStopItsNode": {script: func(h *sim) {
 			bare := h.createPod(simNamespace, "web-0", inNet(false))
 			bare.restored = true

@@ -165,9 +165,13 @@ func (h *sim) deleteByForce() {
 				return e.Owner.PodUID == p.uid && (e.State != lease.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
 			})
 	})
-	if p == nil {
-		return
+	if p != nil {
+		h.outlive(p)
 	}
+}
+
+// outlive removes the object of a pod whose containers run on.
+func (h *sim) outlive(p *simPod) {
 	h.logf("pod %s is deleted by force", p.name)
 	h.count("sandbox outlives its pod")
 	h.left = append(h.left, &simLeft{pod: p, sandbox: p.sandbox, since: time.Now(), forced: true})

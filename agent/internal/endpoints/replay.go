@@ -41,10 +41,11 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 	if err != nil && cluster.IgnoreNotFound(err) != nil {
 		return err
 	}
-	next := old
+	slices.SortStableFunc(entries, compareByUse)
+	next, latest := old, &entries[len(entries)-1]
 	next.Namespace, next.Pod = name.Namespace, name.Name
-	next.PodUID, next.Node, next.Sticky = entries[0].Owner.PodUID, w.Node.Name, true
-	if end := entries[0].EndsWith; end != (lease.Reference{}) {
+	next.PodUID, next.Node, next.Sticky = latest.Owner.PodUID, w.Node.Name, true
+	if end := latest.EndsWith; end != (lease.Reference{}) {
 		next.EndsWith = end
 	}
 	next.Addresses = slices.Clone(old.Addresses)
@@ -58,9 +59,21 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 		return nil
 	}
 	if next.OwnerKind == "" || !old.Sticky {
-		next.OwnerKind, next.OwnerName = workloadKindAndName(&entries[0])
+		next.OwnerKind, next.OwnerName = workloadKindAndName(latest)
 	}
 	return w.putEndpoint(ctx, next)
+}
+
+// compareByUse puts retained addresses before assigned ones, and each by their time. The journal may still have an
+// address that a later pod of the name has replaced, and the last entry of an interface counts.
+func compareByUse(x, y lease.Entry) int {
+	switch {
+	case x.State == y.State:
+		return x.Since.Compare(y.Since)
+	case x.State == lease.Retained:
+		return -1
+	}
+	return 1
 }
 
 // workloadKindAndName returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
