@@ -552,6 +552,8 @@
 //   - While a pod waits for an address on one interface, those of its other interfaces are kept for it for 30 s.
 //   - If a virtual machine without any address of Holdfast fails to migrate into a network of it, the address there is
 //     released within two hours.
+//   - A finished pod whose DEL is lost keeps its address until it is deleted, if its agent has not seen its sandbox.
+//     Its automatic pool does not make up for that address.
 //   - An exported endpoint ends with its workload only if a controller has seen that workload.
 //
 // A pod waits, or has other addresses than its pools say:

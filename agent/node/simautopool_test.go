@@ -223,7 +223,12 @@ func (h *sim) mayWaitForSubnet(p *simPod) bool {
 	if slices.ContainsFunc(own, func(addr netip.Addr) bool { return !used[addr] }) {
 		return false
 	}
-	return len(own)-len(ofOthers) >= size || !h.subnetHasRoomFor(p.namespace)
+	return len(own)-len(ofOthers) >= size || !h.subnetHasRoomFor(p.namespace) ||
+		h.allows(keptByFinishedPod, slices.ContainsFunc(own, h.isKeptByFinishedPod))
+}
+
+func (h *sim) isKeptByFinishedPod(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.names(), func(name string) bool { return h.pods[name].finished && h.isAssigned(addr, h.pods[name].uid) })
 }
 
 // isHeldDown reports whether a Node that is gone may still lease an address. A pool of a fixed size does not make up for it.

@@ -41,6 +41,7 @@ const (
 	addressContested         simException = "address-contested: If the annotations of several pods name an address"
 	podKeepsLostNodesLeases  simException = "pod-keeps-lost-nodes-leases: A pod that is still bound to it"
 	releasedLateAfterRestore simException = "released-late-after-restore: if the snapshot was taken while the pod started"
+	keptByFinishedPod        simException = "kept-by-finished-pod: Its automatic pool does not make up for that address"
 	pinnedUntilPodEnds       simException = "pinned-until-pod-ends: stays pinned until its pod ends"
 
 	// Other limits.
