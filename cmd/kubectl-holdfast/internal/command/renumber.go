@@ -137,9 +137,10 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 	isSet := hasKind && workload.Kind == "StatefulSet"
 	isPool := hasKind && canonicalKind(kind) == "pool"
 	isMachine := hasKind && canonicalKind(kind) == machines
+	pins := r.Pins()
 	switch {
 	case isAddr:
-		if namespace, err = r.NamespaceKeepingAddress(ctx, addr); err != nil {
+		if namespace, err = pins.NamespaceKeepingAddress(ctx, addr); err != nil {
 			return nil, err
 		}
 	case isPool:
@@ -155,7 +156,6 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 	if err != nil {
 		return nil, err
 	}
-	pins := r.Pins()
 	for _, e := range endpoints {
 		set, _, ordered := identity.SplitStatefulSetPodName(e.Pod)
 		var own []keptAddress

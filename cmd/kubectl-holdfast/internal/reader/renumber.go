@@ -59,8 +59,8 @@ func (p Pins) HolderOf(ctx context.Context, addr netip.Addr) (lease.Holder, erro
 }
 
 // NamespaceKeepingAddress returns the namespace of the pod name or virtual machine that an address is pinned to.
-func (r *Reader) NamespaceKeepingAddress(ctx context.Context, addr netip.Addr) (string, error) {
-	if holder, err := r.Pins().HolderOf(ctx, addr); err != nil || holder.OutlivesPod() {
+func (p Pins) NamespaceKeepingAddress(ctx context.Context, addr netip.Addr) (string, error) {
+	if holder, err := p.HolderOf(ctx, addr); err != nil || holder.OutlivesPod() {
 		return holder.Namespace, err
 	}
 	return "", fmt.Errorf("no pod keeps %[1]s beyond its own end: kubectl holdfast show %[1]s says who has it", addr)
