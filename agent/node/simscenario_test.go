@@ -73,6 +73,18 @@ func TestScenario(t *testing.T) {
 				h.serve()
 				h.expect(p.sandbox.whole(p) && p.uses(addr("10.1.0.1")), "the pod starts with the address")
 			}},
+		"AddressFollowsItsNetworkPastAPodWithoutMultus": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{"net1": simStorage()})
+			h.runOn("a", p)
+			kept := p.sandbox.addrs["net1"][0]
+			h.sets[0].template = simTemplate{"data": simStorage()}
+			p = h.deletePod(p)
+			p.interfaces, p.stranded, p.withoutMultus = nil, true, true
+			h.runOn("b", p)
+			p = h.deletePod(p)
+			h.runOn("c", p)
+			h.expect(p.uses(kept), "the pod has its address on the renamed interface")
+		}},
 		"SubnetGivesARestoredPodItsAddress": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			p := h.createWeb(simTemplate{simFirst: simApps()})
 			h.markAsRestored(p, addr("10.6.0.19"))

@@ -148,13 +148,17 @@ func (s *cniAddProgress) isInterfaceAddAnswered(ifname string) bool {
 // isPodRunning reports whether the kubelet has reported a complete sandbox for the pod.
 func (s *cniAddProgress) isPodRunning() bool { return s.pod.Status.PodIP != "" }
 
-// allAddsDone reports whether the pod will send no further CNI ADD: the ADD of its last interface was
-// answered, or the pod is running.
+// runsWithItsNetworks reports whether the pod is running, and Multus has attached the networks that it names, if any.
+func (s *cniAddProgress) runsWithItsNetworks() bool {
+	return s.isPodRunning() && (len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == "")
+}
+
+// allAddsDone reports whether each of the pod's interfaces has had its turn to ask for an address.
 func (s *cniAddProgress) allAddsDone() bool {
-	links, err := selection.Interfaces(s.pod)
-	if s.isPodRunning() {
+	if s.runsWithItsNetworks() {
 		return true
 	}
+	links, err := selection.Interfaces(s.pod)
 	return err == nil && s.isInterfaceAddAnswered(links[len(links)-1])
 }
 
@@ -187,10 +191,8 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 		return false
 	case holder.LacksInterface(s.interfaces, a.Interface):
 		return s.allAddsDone()
-	case !s.isPodRunning():
-		return false
 	}
-	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == ""
+	return s.runsWithItsNetworks()
 }
 
 // podLacksDRANETNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
