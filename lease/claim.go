@@ -370,13 +370,13 @@ func (l *Lessee) setPoolScanPosition(pool string, position uint64) {
 	l.search.cursors[pool] = position
 }
 
-// claimInBlock leases addresses of the pool in one block, and returns how many it leased, and the block's pins of
-// single pods.
+// claimInBlock leases addresses of the pool in one block, and returns how many it leased. If there were none, it
+// returns the block's pins of single pods.
 func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (n int, held []Pin, err error) {
 	var got, had Set
 	sawBlock := false
 	err = l.updateBlock(ctx, prefix, func(b *Block) error {
-		if held = b.pinsOfSinglePods(); !sawBlock {
+		if !sawBlock {
 			sawBlock, had = true, b.LeasedTo(l.node.UID)
 		}
 		// An earlier attempt whose response was lost may have taken effect. Its addresses are enough, and a
@@ -385,7 +385,9 @@ func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, 
 			return nil
 		}
 		want := b.addrsInRanges(p.Ranges) & b.Claimable()
-		got = b.Claim(l.node, want.First(max(waiting(), p.Plenty)))
+		if got = b.Claim(l.node, want.First(max(waiting(), p.Plenty))); got == 0 {
+			held = b.pinsOfSinglePods()
+		}
 		return nil
 	})
 	return got.Len(), held, err
