@@ -224,11 +224,15 @@ func (h *sim) mayWaitForSubnet(p *simPod) bool {
 		return false
 	}
 	return len(own)-len(ofOthers) >= size || !h.subnetHasRoomFor(p.namespace) ||
-		h.allows(keptByFinishedPod, slices.ContainsFunc(own, h.isKeptByFinishedPod))
+		h.allows(keptByFinishedPod, slices.ContainsFunc(own, func(addr netip.Addr) bool { return h.isKeptByFinishedSibling(addr, p) }))
 }
 
-func (h *sim) isKeptByFinishedPod(addr netip.Addr) bool {
-	return slices.ContainsFunc(h.names(), func(name string) bool { return h.pods[name].finished && h.isAssigned(addr, h.pods[name].uid) })
+// isKeptByFinishedSibling reports whether a finished pod of the same Deployment as p still has an address.
+func (h *sim) isKeptByFinishedSibling(addr netip.Addr, p *simPod) bool {
+	return slices.ContainsFunc(h.names(), func(name string) bool {
+		o := h.pods[name]
+		return o.finished && o.deployment == p.deployment && h.isAssigned(addr, o.uid)
+	})
 }
 
 // isHeldDown reports whether a Node that is gone may still lease an address. A pool of a fixed size does not make up for it.

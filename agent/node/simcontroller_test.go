@@ -186,6 +186,7 @@ func (h *sim) flow(d time.Duration) {
 		return
 	}
 	defer collectGarbageAtRest()
+	h.vanishWithin(d)
 	h.whileFlowing(func() {
 		for _, g := range h.ready(true) {
 			h.open(g, simVerdict{})

@@ -398,7 +398,6 @@ func (h *sim) drain() {
 		if h.director.Running() == 0 {
 			return
 		}
-		h.vanishWithin(time.Second)
 		h.flow(time.Second) // a goroutine waits for a timer
 		h.renewTokens()
 		if seconds++; h.inOrder {
