@@ -86,11 +86,11 @@ func (h *sim) replaceWithExport(e *v2beta1.SpiderEndpoint) {
 	})
 }
 
-// restorePod lets a pod that is not scheduled yet come from a backup.
+// restorePod lets a pod that was never scheduled come from a backup.
 func (h *sim) restorePod() {
 	p := h.some(func(p *simPod) bool {
 		_, hasHome := h.home[simPlace{p.name, simFirst, true}]
-		return p.node == nil && p.machine == nil && !hasHome && !p.restored && !p.feigned
+		return p.node == nil && p.machine == nil && !hasHome && !p.restored && !p.feigned && !p.back
 	})
 	if p == nil {
 		return
