@@ -136,7 +136,7 @@ func (h *sim) agreeOnNames() {
 			case cluster.AwaitsFirstPod(&e):
 			case e.Sticky && pin.Identity.Same(identity.OfEndpoint(&e, "")):
 				isKept[a.Addr] = e.Namespace + "/" + e.Pod
-			case h.isAssigned(a.Addr, e.PodUID), h.isLeftOfEarlierNode(a.Addr, e.PodUID):
+			case h.isAssigned(a.Addr, e.PodUID), h.mayStayListed(a.Addr, e.PodUID):
 			case h.allows(addressContested, pin.Holder().Kind == lease.HolderSeveralPods):
 			case h.allows(listedUntilPodStarts, e.Sticky && p != nil && !p.sandbox.whole(p) && !p.finished):
 			case !h.allows(listedOutsidePools, p != nil && !h.isInPool(a.Addr)):
@@ -149,7 +149,7 @@ func (h *sim) agreeOnNames() {
 		h.count("address published")
 		p := h.every[name.uid]
 		mayPlayAnyMachine := name.namespace == simTenant && strings.HasPrefix(isKept[name.addr], simTenant+"/")
-		if isOwn := p != nil && isKept[name.addr] == p.endpoint(); !isOwn && !mayPlayAnyMachine && !h.isAssigned(name.addr, name.uid) && !h.isLeftOfEarlierNode(name.addr, name.uid) {
+		if isOwn := p != nil && isKept[name.addr] == p.endpoint(); !isOwn && !mayPlayAnyMachine && !h.isAssigned(name.addr, name.uid) && !h.mayStayListed(name.addr, name.uid) {
 			h.fail("Service %s/%s publishes %s, which the pod %s does not have", name.namespace, name.service, name.addr, name.uid)
 		}
 	}
@@ -176,10 +176,14 @@ func (h *sim) isSettled(p *simPod) bool {
 	return p.sandbox.whole(p) && !p.leaving && e.PodUID == p.uid && p.sandbox.nodeUID == p.node.uid(h) && h.objectOf(p).Status.Phase == corev1.PodRunning
 }
 
-// isLeftOfEarlierNode reports whether an earlier Node of a pod's machine still leases an address. No journal is left
-// that could say that the pod has lost it, and no other pod can get it.
-func (h *sim) isLeftOfEarlierNode(addr netip.Addr, uid string) bool {
-	b, p := h.blocksByPrefix()[lease.BlockOf(addr)], h.every[uid]
+// mayStayListed reports whether no journal can say any more that a pod has lost an address, and no other pod can get it.
+// Either an earlier Node of the pod's machine leases it, or a survey has pinned it to a pod that has no address of Holdfast left.
+func (h *sim) mayStayListed(addr netip.Addr, uid string) bool {
+	b, p, pinned := h.blocksByPrefix()[lease.BlockOf(addr)], h.every[uid], h.pinAt(addr).Holder()
+	if p == nil || h.pods[p.name] != p || p.node == nil {
+		return false
+	}
 	lessee, _ := b.LesseeOf(addr)
-	return h.allows(listedOfEarlierNode, p != nil && h.pods[p.name] == p && p.node != nil && lessee.Name == p.node.name && lessee.UID != p.node.uid(h))
+	return h.allows(listedOfEarlierNode, lessee.Name == p.node.name && lessee.UID != p.node.uid(h)) ||
+		h.allows(listedAfterSurvey, len(p.interfaces) == 0 && pinned.Kind == lease.HolderPod && pinned.Key() == p.key())
 }
