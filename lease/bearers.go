@@ -87,6 +87,20 @@ func (b *Block) pinForFirstPod(nodeUID string, addr netip.Addr, id Identity, pod
 	return err
 }
 
+// recordBearers adds the pods of assigned entries to the pins of their identities. A full list stays as it is, until
+// [Lessee.Reaffirm] finds out which of its pods have ended.
+func (b *Block) recordBearers(journal []Entry) {
+	for _, e := range journal {
+		pin, _ := b.PinAt(e.Addr)
+		if e.State != Assigned || !pin.Identity.Same(e.Identity()) || !pin.needsRecordOfPod(e.podAsBearer()) {
+			continue
+		}
+		if bearers, err := pin.Bearers.withPod(e.podAsBearer(), nil); err == nil {
+			b.SetBearers(e.Addr, bearers)
+		}
+	}
+}
+
 // podAsBearer returns the entry's pod in the form in which a pin records it.
 func (e *Entry) podAsBearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
 

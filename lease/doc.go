@@ -417,7 +417,7 @@
 //   - Addresses that it has are leased again. If another node leases one of them by the
 //     restored state, that node yields it when it replays its own journal. Until then an
 //     address in use is pinned to its single pod, so that no third node claims it.
-//   - Assigned and retained addresses of identities are pinned again. A pin that the
+//   - Assigned and retained addresses of identities are pinned again, and their pods are recorded as bearers. A pin that the
 //     restored state has for another identity is older, and goes. An address that was free
 //     goes back to the identity that has it by the restored state.
 //

@@ -11,7 +11,7 @@ import (
 
 // Restate replays the journal into the given blocks, after a restore of etcd. It ends the leases of addresses
 // that the journal does not have, because another node may have claimed them since the snapshot. Addresses in
-// the journal are leased again, and their pins are restored.
+// the journal are leased again, and their pins are restored, with the pods that use them.
 //
 // In the restored state, another node may still lease an address of this journal. That node ends the lease
 // when it replays its own journal, or the fencer ends it if the node is gone. An address in use is pinned to its pod
@@ -28,7 +28,9 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 	for _, prefix := range blocks {
 		l.markCacheStale(prefix)
 		waiting, err := l.replayJournalIntoBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
-			journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return e.Moved })
+			journal := l.entriesInBlock(prefix)
+			b.recordBearers(journal)
+			journal = slices.DeleteFunc(journal, func(e Entry) bool { return e.Moved })
 			b.removeFromLease(l.node.UID, b.LeasedTo(l.node.UID)&^entryAddrSet(journal))
 			return journal
 		})

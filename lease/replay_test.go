@@ -97,6 +97,26 @@ func TestAddressOfAnIdentityIsPinnedToItAgain(t *testing.T) {
 	})
 }
 
+func TestRestoredPinRecordsThePodsThatHaveGotItsAddressSinceTheSnapshot(t *testing.T) {
+	history(t, func(w *world) {
+		a, b, c := w.node("a"), w.node("b"), w.node("c")
+		p := pool("p", 0, "10.0.0.1-10.0.0.1")
+		first := a.add(w.launch("vm", "launcher-1", a), p)
+		then := w.block(first.addrs[0])
+		a.del(first)
+		source := b.add(w.launch("vm", "launcher-2", b), p)
+		target := c.add(w.launch("vm", "launcher-3", c), p)
+		if err := b.Missing(w.Context(), then.Prefix()); err != nil {
+			t.Fatal(err)
+		}
+		b.tidy()
+		w.restoreBlock(then)
+		b.replay(0)
+		c.replay(0)
+		w.wantBearers(first.addrs[0], true, first, source, target)
+	})
+}
+
 // The earlier pod ends after the later one has got the address, and etcd is restored
 // to a state in which there is only the earlier one.
 func TestAddressThatHasMovedIsNotClaimedBack(t *testing.T) {
