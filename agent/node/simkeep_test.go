@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -124,6 +125,20 @@ func TestKeeping(t *testing.T) {
 			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 3, "the journal is lost before the old addresses")
 			h.finishCoolDowns()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
+		}},
+		"LostNetworkIsReleasedAfterALostJournalWhereNoMultusReports": {script: func(h *sim) {
+			p, a := h.createWeb(inStorage), h.nodeNamed("a")
+			h.runOn("a", p)
+			p.set.template = inNet(false)
+			p = h.deletePod(p)
+			h.update(p, func(pod *corev1.Pod) { pod.Annotations[selection.PoolAnnotation] = `{"ipv4":["four"]}` })
+			h.bind(p, a)
+			h.lookAfter(p)
+			h.drain()
+			h.loseJournal(a)
+			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 2, "the journal is lost before the old address")
+			h.finishCoolDowns()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old address is released")
 		}},
 		"AddressThatIsGivenUpBetweenTwoSandboxesIsReleasedWithTheSecond": {script: func(h *sim) {
 			p := h.createWeb(inStorage)

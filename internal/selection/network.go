@@ -95,6 +95,11 @@ func (p *Pod) AddressesInCNIArgs(ifname string) []string {
 	return nil
 }
 
+// NamesNetworks reports whether a pod asks Multus for a network.
+func NamesNetworks(pod *corev1.Pod) bool {
+	return pod.Annotations[defaultNetworkAnnotation] != "" || pod.Annotations[networksAnnotation] != ""
+}
+
 // NetworkOrPoolAnnotationKey returns the key of the first annotation that the pod uses to request a Multus
 // network or pools. It returns an empty string if the pod has no such annotation.
 func NetworkOrPoolAnnotationKey(pod *corev1.Pod) string {

@@ -148,14 +148,11 @@ func (s *cniAddProgress) isInterfaceAddAnswered(ifname string) bool {
 // isPodRunning reports whether the kubelet has reported a complete sandbox for the pod.
 func (s *cniAddProgress) isPodRunning() bool { return s.pod.Status.PodIP != "" }
 
-// runsWithItsNetworks reports whether the pod is running, and Multus has attached the networks that it names, if any.
-func (s *cniAddProgress) runsWithItsNetworks() bool {
-	return s.isPodRunning() && (len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == "")
-}
-
-// allAddsDone reports whether each of the pod's interfaces has had its turn to ask for an address.
+// allAddsDone reports whether each of the pod's interfaces has had its turn to ask for an address: the pod runs with
+// the networks that it names, or the ADD of its last interface was answered.
 func (s *cniAddProgress) allAddsDone() bool {
-	if s.runsWithItsNetworks() {
+	lacksNetworks := selection.NamesNetworks(s.pod) && len(cluster.NetworkStatus(s.pod)) == 0
+	if s.isPodRunning() && !lacksNetworks {
 		return true
 	}
 	links, err := selection.Interfaces(s.pod)
@@ -191,8 +188,10 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 		return false
 	case holder.LacksInterface(s.interfaces, a.Interface):
 		return s.allAddsDone()
+	case !s.isPodRunning():
+		return false
 	}
-	return s.runsWithItsNetworks()
+	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == ""
 }
 
 // podLacksDRANETNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
