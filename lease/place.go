@@ -144,7 +144,8 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 				left = nil
 			}
 		}
-		if err == nil && len(left) > 0 {
+		// The collector takes an address for given up if a pod runs and its endpoint lacks it.
+		if needsEndpoint := len(left) > 0 || len(r.missingFromEndpoint) > 0; err == nil && needsEndpoint {
 			var fresh []Entry
 			fresh, err = l.pickAndPinNewAddrs(ctx, r, left, slices.Concat(got, found))
 			found = append(found, fresh...)

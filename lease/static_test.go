@@ -174,5 +174,8 @@ func TestIdentityGetsItsChosenAddressThatIsPinnedToItWithoutAnEndpoint(t *testin
 		w.hold("10.0.0.7", lease.Identity{Namespace: namespace, Pod: "db-0", Interface: ifname})
 		a.choose(w.member("db-0", a), "c1", pool("p", 0, "10.0.0.1-10.0.0.9"), "10.0.0.7")
 		a.wantState(addr("10.0.0.7"), lease.Assigned)
+		if e, err := w.cluster.Endpoint(w.Context(), namespace, "db-0"); !e.Has(addr("10.0.0.7")) {
+			t.Errorf("the pod is answered, and its endpoint is %+v, %v", e, err)
+		}
 	})
 }
