@@ -120,6 +120,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		p.nics = maps.Clone(s.addrs)
 	}
 	h.leaveParts()
+	p.adopted = p.adopted || h.allows(pinnedAfterLostJournal, h.hasRecoveredItsCopiedAddress(p))
 	for _, addr := range addrs {
 		h.history = append(h.history, simEvent{addr, s.container, p.holder(), true, begun, h.steps})
 		stored := slices.ContainsFunc(p.node.disk.Entries(), func(d lease.Entry) bool {

@@ -53,6 +53,14 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	}
 }
 
+// hasRecoveredItsCopiedAddress reports whether a StatefulSet's pod from a backup has got an address without a pin, after
+// a lost journal.
+func (h *sim) hasRecoveredItsCopiedAddress(p *simPod) bool {
+	return p.sticky() && h.fromBackup[p.uid] && h.lostRecords() > 0 && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
+		return e.Owner.PodUID == p.uid && e.Adoptable() && slices.Contains(e.Sandboxes(), lease.UnknownSandbox)
+	})
+}
+
 // awaitsYield reports whether an address is pinned to a pod that waits for it, and leased to another node.
 func (h *sim) awaitsYield(p *simPod, addr netip.Addr) bool {
 	b := h.blocksByPrefix()[lease.BlockOf(addr)]
