@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -336,6 +337,17 @@ func TestScenarioOfRestores(t *testing.T) {
 			h.recover()
 			e, _ := h.storedEndpoint(simNamespace, "web-0")
 			h.expect(e.PodUID == next.uid && e.Has(next.addresses()[0]), "the endpoint has the address of the next pod: %+v", e)
+		}},
+		"ReplayRecordsNoRequestThatWasNotGranted": {script: func(h *sim) {
+			outside := netip.MustParseAddr("10.0.200.1")
+			h.export(simNamespace, "web-0", "StatefulSet", "net1", simNet(), outside)
+			p := h.createWeb(simTemplate{simFirst: simStorage()})
+			snapshot := h.api.Version()
+			h.runOn("a", p)
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			e, _ := h.storedEndpoint(simNamespace, "web-0")
+			h.expect(e.Node == "a" && !e.Has(outside), "the endpoint records only the journal's address: %+v", e)
 		}},
 		"EndpointThatCannotBeWrittenAgainDoesNotStopItsNode": {script: func(h *sim) {
 			bare := h.createPod(simNamespace, "web-0", inNet(false))
