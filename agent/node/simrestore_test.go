@@ -214,15 +214,25 @@ func (h *sim) isOverriddenByClaim(at simPlace, home simHome) bool {
 	})
 }
 
-// restoreHomes drops the homes that no journal has, and those that the snapshot's requests override.
+// restoreHomes drops the homes that no journal has, and those that the snapshot's requests or pods override.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
 	h.waiveHomes(homeLostInARestore, func(at simPlace, home simHome) bool {
-		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || h.isOverriddenByEarlierPod(at, home) || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
 				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&
 					(e.State == lease.Assigned || e.State == lease.Retained)
 			})
+		})
+	})
+}
+
+// isOverriddenByEarlierPod reports whether a pod is back from the snapshot whose node still has another address for it than
+// the home of its identity. The same pod gets the same address again.
+func (h *sim) isOverriddenByEarlierPod(at simPlace, home simHome) bool {
+	return slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool {
+		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
+			return e.State == lease.Retained && e.Owner == lease.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr
 		})
 	})
 }
