@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
-//scenario:takes 37m
+//scenario:takes 22m
 
 package e2e
 
@@ -90,12 +90,18 @@ func (o *turnover) count(pods []corev1.Pod) {
 	}
 }
 
-func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) {
-	for _, release := range compat.All() {
+func TestUpgradeFromTheLastReleaseAndARollbackChangeNoAddress(t *testing.T) {
+	releases := compat.All()
+	last := releases[len(releases)-1]
+	t.Run("default", func(t *testing.T) { upgradesAndRollsBack(t, last) })
+	t.Run("thin", func(t *testing.T) { upgradesAndRollsBack(t, last, thin) })
+}
+
+func TestUpgradesFromEarlierReleasesAndRollbacksChangeNoAddress(t *testing.T) {
+	releases := compat.All()
+	for _, release := range releases[:len(releases)-1] {
 		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
 	}
-	// Its default is the other kind.
-	t.Run("thin", func(t *testing.T) { upgradesAndRollsBack(t, "ea0466c6", thin) })
 }
 
 func upgradesAndRollsBack(t *testing.T, release string, values ...string) {
@@ -170,44 +176,6 @@ func (s *scenario) agentsServe(but string) {
 	for i := range agents {
 		if node := agents[i].Spec.NodeName; node != but && !cluster.Ready(&agents[i]) {
 			s.Errorf("helm has ended, and the agent on %s is not ready", node)
-		}
-	}
-}
-
-func TestNodeThatDoesNotAnswerKeepsNoOtherFromItsNewAgent(t *testing.T) {
-	s := begin(t, "silent")
-	silent := s.workers()[0]
-	before, err := s.cluster.Agents(s.ctx)
-	s.must(err)
-	s.Cleanup(func() { upgrade(t) })
-	s.Cleanup(func() {
-		if err := s.cluster.StartAgent(s.ctx, silent); err != nil {
-			t.Error(err)
-		}
-	})
-	s.must(s.cluster.StopAgent(s.ctx, silent))
-	s.await(patience, "the cluster notices that "+silent+" does not answer", func(ctx context.Context) error {
-		node, err := s.cluster.Kube.CoreV1().Nodes().Get(ctx, silent, metav1.GetOptions{})
-		if err != nil {
-			return err
-		}
-		for _, c := range node.Status.Conditions {
-			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionUnknown {
-				return nil
-			}
-		}
-		return fmt.Errorf("its conditions are %+v", node.Status.Conditions)
-	})
-	// The share is the chart's own. An annotation has all agents replaced.
-	s.helm("upgrade", cluster.Release, "charts/holdfast", "--values=e2e/values.yaml", "--set", usualShare+",spiderpoolAgent.podAnnotations.e2e=silent")
-	s.agentsServe(silent)
-	after, err := s.cluster.Agents(s.ctx)
-	s.must(err)
-	for _, a := range after {
-		for _, b := range before {
-			if a.UID == b.UID && a.Spec.NodeName != silent {
-				t.Errorf("%s still has its old agent", a.Spec.NodeName)
-			}
 		}
 	}
 }

@@ -95,7 +95,7 @@ func soakParts(seed uint32) []part {
 		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share))
 	}
 	parts = append(parts, makes("demo", "demo-test").onCluster())
-	for _, share := range shares(5) {
+	for _, share := range shares(6) {
 		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster())
 	}
 	return append(parts,
