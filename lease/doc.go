@@ -572,7 +572,7 @@
 //   - SpiderEndpoints and EndpointSlices are written in the background, so they can list an address that a pod has
 //     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, or that an earlier
 //     Node object of its machine leases. That of a StatefulSet's waiting pod may keep a released address until that pod starts.
-//     If a survey comes before that write, and the pod has no other address of Holdfast, the lost address is pinned and
+//   - If a survey finds a lost address in the endpoint of a pod that has no other address of Holdfast, it is pinned and
 //     listed until the pod ends. It looks like one from another IPAM, which must not be freed.
 //   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
 //     publish only those that are pinned. If a restored snapshot is older than that change, the pod's endpoint may

@@ -58,7 +58,7 @@ const (
 	listedUntilPodStarts      simException = "listed-until-pod-starts: may keep a released address until that pod starts"
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
 	listedOfEarlierNode       simException = "listed-of-earlier-node: or that an earlier Node object of its machine leases"
-	listedAfterSurvey         simException = "listed-after-survey: If a survey comes before that write"
+	listedAfterSurvey         simException = "listed-after-survey: If a survey finds a lost address in the endpoint"
 	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
 	adoptedAfterSnapshot      simException = "adopted-after-snapshot: If a restored snapshot is older than that change"
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
