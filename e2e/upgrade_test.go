@@ -94,6 +94,7 @@ func TestUpgradeFromTheLastReleaseAndARollbackChangeNoAddress(t *testing.T) {
 	releases := compat.All()
 	last := releases[len(releases)-1]
 	t.Run("default", func(t *testing.T) { upgradesAndRollsBack(t, last) })
+	// The default of ea0466c6 is the other kind.
 	t.Run("thin", func(t *testing.T) { upgradesAndRollsBack(t, last, thin) })
 }
 

@@ -14,6 +14,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+// expectOnePinAfterAJournalIsLostInTheStart sends the ADD of a pod's only interface, and loses the journal while the pod's
+// name has so many pins. Those of its former networks have to go.
+func (h *sim) expectOnePinAfterAJournalIsLostInTheStart(p *simPod, pins int) {
+	h.lookAfter(p)
+	h.drain()
+	h.loseJournal(p.node)
+	h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == pins, "the journal is lost before the old addresses")
+	h.finishCoolDowns()
+	h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
+}
+
 // optOut creates the next pod of a StatefulSet with holdfast.dev/keep-address: "false".
 func (h *sim) optOut(s *simSet, ordinal int32) *simPod {
 	p := h.member(s, ordinal)
@@ -119,12 +130,7 @@ func TestKeeping(t *testing.T) {
 			p = h.deletePod(p)
 			h.bind(p, a)
 			h.agents()
-			h.lookAfter(p)
-			h.drain()
-			h.loseJournal(a)
-			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 3, "the journal is lost before the old addresses")
-			h.finishCoolDowns()
-			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old addresses are released")
+			h.expectOnePinAfterAJournalIsLostInTheStart(p, 3)
 		}},
 		"LostNetworkIsReleasedAfterALostJournalWhereNoMultusReports": {script: func(h *sim) {
 			p, a := h.createWeb(inStorage), h.nodeNamed("a")
@@ -133,12 +139,7 @@ func TestKeeping(t *testing.T) {
 			p = h.deletePod(p)
 			h.update(p, func(pod *corev1.Pod) { pod.Annotations[selection.PoolAnnotation] = `{"ipv4":["four"]}` })
 			h.bind(p, a)
-			h.lookAfter(p)
-			h.drain()
-			h.loseJournal(a)
-			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 2, "the journal is lost before the old address")
-			h.finishCoolDowns()
-			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "the old address is released")
+			h.expectOnePinAfterAJournalIsLostInTheStart(p, 2)
 		}},
 		"AddressThatIsGivenUpBetweenTwoSandboxesIsReleasedWithTheSecond": {script: func(h *sim) {
 			p := h.createWeb(inStorage)
