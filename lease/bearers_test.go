@@ -153,6 +153,24 @@ func TestSourceOfAFailedMigrationTakesItsAddressBack(t *testing.T) {
 	})
 }
 
+func TestPodWhoseLeaseHasMovedGetsItsAddressAgainWithoutAnEndpoint(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		b.add(w.launch("vm", "launcher-2", b), p)
+		a.watch(0)
+		a.Forget(source.uid)
+		w.deleteEndpoint("vm")
+		if again := a.add(source.pod, p); !slices.Equal(again.addrs, source.addrs) {
+			t.Errorf("the pod has %v, and its next ADD gets %v", source.addrs, again.addrs)
+		}
+		if e, err := w.cluster.Endpoint(w.Context(), namespace, "vm"); !e.Has(source.addrs[0]) {
+			t.Errorf("the pod is answered, and its endpoint is %+v, %v", e, err)
+		}
+	})
+}
+
 func TestLesseeLeavesThePinOfAMachineThatAnotherPodStillUses(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

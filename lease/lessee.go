@@ -203,6 +203,8 @@ type Request struct {
 	// missingFromEndpoint lists static addresses that are pinned for this pod, but are not in its
 	// SpiderEndpoint.
 	missingFromEndpoint []EndpointAddress
+	// foundUnlisted is set once the request has found a pinned address that the SpiderEndpoint lacks.
+	foundUnlisted bool
 }
 
 func (r *Request) identity() Identity {

@@ -145,7 +145,7 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 			}
 		}
 		// The collector takes an address for given up if a pod runs and its endpoint lacks it.
-		if needsEndpoint := len(left) > 0 || len(r.missingFromEndpoint) > 0; err == nil && needsEndpoint {
+		if needsEndpoint := len(left) > 0 || r.foundUnlisted; err == nil && needsEndpoint {
 			var fresh []Entry
 			fresh, err = l.pickAndPinNewAddrs(ctx, r, left, slices.Concat(got, found))
 			found = append(found, fresh...)
@@ -297,15 +297,15 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 	return err == nil, err
 }
 
-// findPinnedAddrInEndpoint looks for an address in the pod's SpiderEndpoint. The address counts only if its
-// block also pins it for the pod.
+// findPinnedAddrInEndpoint looks for an address in the pod's SpiderEndpoint, and then among those that the
+// interface uses while another node has their lease. The address counts only if its block also pins it for the pod.
 func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
 	l.mu.Lock()
-	offered := slices.DeleteFunc(slices.Concat(r.missingFromEndpoint, ep.Addresses), func(a EndpointAddress) bool {
+	offered := slices.DeleteFunc(slices.Concat(r.missingFromEndpoint, ep.Addresses, l.movedAddrsOf(r.Owner, &ep)), func(a EndpointAddress) bool {
 		return !isFamilyOfPools(pools, a.Addr) || !l.isAllowedAtMatchLevel(r, l.lastUseOfAddr(r, &a), match)
 	})
 	l.mu.Unlock()
@@ -326,10 +326,24 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 			return Entry{}, false, err
 		}
 		if ok {
+			r.foundUnlisted = r.foundUnlisted || !ep.Has(a.Addr)
 			return r.newJournalEntry(a.Addr, "", l.now(), a.Detail), true, nil
 		}
 	}
 	return Entry{}, false, nil
+}
+
+// movedAddrsOf returns the pinned addresses that a sandbox of the owner has, that another node leases, and that the
+// endpoint lacks. The caller holds l.mu.
+func (l *Lessee) movedAddrsOf(owner Owner, ep *Endpoint) (moved []EndpointAddress) {
+	for _, e := range l.entries {
+		isInUse := e.Owner == owner && e.State == Assigned && !e.Prepared()
+		if isInUse && e.Sticky && e.PoolKnown() && l.hasLeaseMoved(&e) && !ep.Has(e.Addr) {
+			moved = append(moved, EndpointAddress{Interface: owner.Interface, Addr: e.Addr, Detail: e.Detail})
+		}
+	}
+	slices.SortFunc(moved, func(x, y EndpointAddress) int { return x.Addr.Compare(y.Addr) })
+	return moved
 }
 
 // isLostByMove reports whether an address of the endpoint was last used on another node, and does not work on this one.
