@@ -42,7 +42,6 @@ type simController struct {
 	// stop is SIGTERM.
 	stop context.CancelFunc
 
-	leads   atomic.Bool
 	webhook atomic.Pointer[http.Handler]
 	// transport is the one that would open the connections to the API server.
 	transport atomic.Pointer[http.RoundTripper]
@@ -81,7 +80,7 @@ func (h *sim) startController(c *simController) {
 	}
 	h.logf("%s starts", p.name)
 	go func() {
-		if err := controller.Run(ctx, config, options, h.config, slog.New(simControllerLog{slog.DiscardHandler, c, p})); err != nil && ctx.Err() == nil {
+		if err := controller.Run(ctx, config, options, h.config, slog.New(simControllerLog{slog.DiscardHandler, p})); err != nil && ctx.Err() == nil {
 			h.complain("%s has ended: %v", p.name, err)
 		}
 		p.dead.Store(true)
@@ -116,14 +115,14 @@ func (h *sim) stopController(c *simController) {
 // keepOneController ends the controller that does not lead, whose polling would take much of a run's time. The leader
 // stays, because a new one would find what it has missed.
 func (h *sim) keepOneController() {
-	if h.controllers[1].leads.Load() {
+	if h.controllers[1].process.leads.Load() {
 		slices.Reverse(h.controllers)
 	}
 	h.stopController(h.controllers[1])
 	h.pause(simControllerDelay)
 	h.startController(h.controllers[0])
 	// A new controller may have to wait for the replay after a restore, and then for the end of another's Lease.
-	for began := time.Now(); !h.controllers[0].leads.Load() && !h.failed; h.pause(simControllerDelay) {
+	for began := time.Now(); !h.controllers[0].process.leads.Load() && !h.failed; h.pause(simControllerDelay) {
 		if time.Since(began) > 2*restore.JournalReplayWait {
 			h.fail("the only controller does not become the leader")
 		}
@@ -172,7 +171,7 @@ func (h *sim) moveControllers() {
 			return
 		}
 		g := oneOf(h, gates...)
-		if g.Call.write && h.controllers[0].leads.Load() && h.controllers[1].leads.Load() {
+		if g.Call.write && h.controllers[0].process.leads.Load() && h.controllers[1].process.leads.Load() {
 			h.count("write while two controllers lead")
 		}
 		h.pass(g)
@@ -206,7 +205,6 @@ func (h *sim) whileFlowing(do func()) {
 // simControllerLog copies the log of a controller into the history. An error fails the run.
 type simControllerLog struct {
 	slog.Handler
-	of      *simController
 	process *simProcess
 }
 
@@ -226,9 +224,9 @@ func (l simControllerLog) Handle(_ context.Context, r slog.Record) error {
 	case r.Level >= slog.LevelError:
 		w.complain("%s logs an error: %s", l.process.name, text)
 	case r.Message == "elected":
-		l.of.leads.Store(true)
+		l.process.leads.Store(true)
 	case r.Message == "no longer elected":
-		l.of.leads.Store(false)
+		l.process.leads.Store(false)
 		w.count(simTermEnded)
 	}
 	return nil

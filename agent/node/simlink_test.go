@@ -97,6 +97,8 @@ type simProcess struct {
 	name         string
 	world        *simWorld
 	isController bool
+	// leads is set while a controller takes itself for the leader.
+	leads atomic.Bool
 	// writes has room for more than a controller needs.
 	writes *rate.Limiter
 	// readSubnetAt is the API server's version when a controller last read the subnet, with which it begins a plan.
