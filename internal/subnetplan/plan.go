@@ -85,6 +85,8 @@ type pool struct {
 	workload     *application.Workload
 	// wanted is set if the pool serves one of its workload's interfaces.
 	wanted, deleted bool
+	// terminating is set for an automatic pool that is being deleted. It serves no new pod.
+	terminating bool
 	// resizable is set if the subnet serves the pool. It then gets size addresses, besides the useless ones.
 	resizable bool
 	size      int64
@@ -146,6 +148,9 @@ func Make(s *State) Plan {
 	for _, pool := range p.pools {
 		if pool.next != nil && !pool.wanted {
 			p.retire(pool)
+		} else if pool.terminating && p.hasSuccessor(pool) {
+			pool.next = pool.stored.DeepCopy()
+			p.dropUnused(pool)
 		}
 		if pool.deleted {
 			p.setAddresses(pool, nil)
@@ -223,7 +228,8 @@ func (p *planner) readPools() {
 		p.count(pool.key.Application, pool.had.Count())
 		p.poolsOfNamespace[pool.key.Application.Namespace]++
 		var known bool
-		if pool.workload, known = p.find(pool.key.Application); known && err == nil && stored.DeletionTimestamp == nil {
+		pool.workload, known = p.find(pool.key.Application)
+		if pool.terminating = err == nil && stored.DeletionTimestamp != nil; known && err == nil && !pool.terminating {
 			pool.next = stored.DeepCopy()
 			if application.IsImported(stored) && stored.Annotations[application.ExportedAnnotation] == "" {
 				metav1.SetMetaDataAnnotation(&pool.next.ObjectMeta, application.ExportedAnnotation, application.HashOfAddresses(&stored.Spec))

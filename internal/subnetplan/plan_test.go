@@ -245,10 +245,44 @@ func TestPoolThatIsBeingDeletedGetsASuccessor(t *testing.T) {
 	s := newSite(t, "10.6.0.1-10.6.0.20")
 	s.deploy("web", 1)
 	s.settle()
+	s.assign("web", "10.6.0.1")
 	s.poolOf("web").DeletionTimestamp = &metav1.Time{Time: s.Now}
-	if s.want("web=1-2 web=3-4"); s.Pools[0].Name == s.Pools[1].Name {
+	if s.want("web=1 web=3-4"); s.Pools[0].Name == s.Pools[1].Name {
 		t.Error("both pools have the same name")
 	}
+}
+
+func TestPoolThatIsBeingDeletedLeavesItsUnusedAddressesToItsSuccessor(t *testing.T) {
+	for name, limit := range map[string]func(*v2beta1.SubnetSpec){
+		"small subnet":      func(s *v2beta1.SubnetSpec) { s.IPs = []string{"10.6.0.1-10.6.0.4"} },
+		"application limit": func(s *v2beta1.SubnetSpec) { s.MaxIPsPerApplication = new(int64(4)) },
+		"namespace limit":   func(s *v2beta1.SubnetSpec) { s.MaxIPsPerNamespace = new(int64(4)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, "10.6.0.1-10.6.0.20")
+			limit(&s.Subnet.Spec)
+			s.deploy("web", 3)
+			s.want("web=1-4")
+			s.assign("web", "10.6.0.1")
+			s.poolOf("web").DeletionTimestamp = &metav1.Time{Time: s.Now}
+			if s.settle(); len(s.Pools) != 2 {
+				t.Fatal("the application gets no new pool")
+			}
+			if addrs, err := s.Pools[1].Spec.Addresses(); err != nil || SetOf(addrs).Count() != 3 {
+				t.Errorf("the new pool has %q, want 3 addresses: %v", s.Pools[1].Spec.IPs, err)
+			}
+		})
+	}
+}
+
+func TestPoolThatIsBeingDeletedKeepsItsRangeWithoutASuccessor(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	web := s.deploy("web", 3)
+	s.settle()
+	s.assign("web", "10.6.0.1")
+	s.delete(web)
+	s.poolOf("web").DeletionTimestamp = &metav1.Time{Time: s.Now}
+	s.want("web=1-4")
 }
 
 func TestPoolFollowsTheGatewayOfItsSubnetUntilItHasItsOwn(t *testing.T) {

@@ -32,9 +32,9 @@ func (p *planner) retire(pool *pool) {
 	}
 	delete(pool.next.Annotations, application.JobsAnnotation)
 	delete(pool.next.Annotations, application.SurplusAnnotation)
-	if first := p.byKey[pool.key]; first != pool && first.resizable { // Another pool has taken its place.
+	if p.hasSuccessor(pool) {
 		pool.deleted = !p.isUsed(pool) && !application.IsImported(pool.stored)
-		p.setAddresses(pool, pool.has.Within(p.Usage.Taken))
+		p.dropUnused(pool)
 		return
 	}
 	if w != nil && len(w.Request.Uses) > 0 && !w.IsRunning() && string(w.UID) == labels[application.LabelUID] {
@@ -67,8 +67,16 @@ func (p *planner) close(pool *pool) {
 		metav1.SetMetaDataAnnotation(&pool.next.ObjectMeta, closedAnnotation, "true")
 	}
 	pool.deleted = !p.isUsed(pool)
-	p.setAddresses(pool, pool.has.Within(p.Usage.Taken))
+	p.dropUnused(pool)
 }
+
+// hasSuccessor reports whether another pool serves the application in a pool's place.
+func (p *planner) hasSuccessor(pool *pool) bool {
+	first := p.byKey[pool.key]
+	return first != nil && first != pool && first.resizable
+}
+
+func (p *planner) dropUnused(pool *pool) { p.setAddresses(pool, pool.has.Within(p.Usage.Taken)) }
 
 // isUsed reports whether a pod may have an address from the pool, or may keep one.
 func (p *planner) isUsed(pool *pool) bool {
