@@ -86,8 +86,7 @@ func (h *sim) generateClaim(m *simMachine, addrs ...netip.Addr) {
 	if !m.generated || !attached || machine == nil || h.claim(m) != nil {
 		return
 	}
-	h.putClaim(simNamespace, m.claim, addrs...)
-	claim := h.claim(m).DeepCopyObject().(*ipamclaim.IPAMClaim)
+	claim := h.newClaim(simNamespace, m.claim, addrs)
 	claim.Spec.Network, claim.Labels = network.name, map[string]string{ipamclaim.MachineLabel: m.name}
 	claim.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachine", Name: m.name, UID: machine.GetUID(), Controller: new(true)}}
 	h.api.Put("ipamclaims", claim)
@@ -104,12 +103,16 @@ func (h *sim) foundAttachments() {
 }
 
 func (h *sim) putClaim(namespace, name string, addrs ...netip.Addr) {
+	h.api.Put("ipamclaims", h.newClaim(namespace, name, addrs))
+}
+
+func (h *sim) newClaim(namespace, name string, addrs []netip.Addr) *ipamclaim.IPAMClaim {
 	claim := &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: ipamclaim.Spec{Network: simNet().name}}
 	for _, addr := range addrs {
 		claim.Status.IPs = append(claim.Status.IPs, addr.String()+"/16")
 	}
 	h.logf("IPAMClaim %s/%s names %v", namespace, name, addrs)
-	h.api.Put("ipamclaims", claim)
+	return claim
 }
 
 func (h *sim) deleteClaim(m *simMachine) {
