@@ -232,7 +232,8 @@ func (h *sim) restoreHomes() {
 func (h *sim) isOverriddenByEarlierPod(at simPlace, home simHome) bool {
 	return slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool {
 		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
-			return e.State == lease.Retained && e.Owner == lease.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr
+			isKept := e.State == lease.Retained || e.State == lease.Assigned // The DEL of its last sandbox may not have come.
+			return isKept && e.Owner == lease.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr
 		})
 	})
 }
