@@ -330,6 +330,7 @@ func (h *sim) powerOff(n *simNode) {
 	h.vanishAt(n)
 	h.emptyNetns(n)
 	if h.random.IntN(3) == 0 {
+		h.logf("the disk of node %s is replaced", n.name)
 		h.count("disk replaced")
 		n.disk.Replace()
 		n.diskOf = ""

@@ -86,11 +86,13 @@ func (h *sim) replaceWithExport(e *v2beta1.SpiderEndpoint) {
 	})
 }
 
-// restorePod lets a pod that was never scheduled come from a backup.
+// restorePod lets a pod that was never scheduled come from a backup. A backup has the pod's networks and their status
+// together, so only a forged status gives an address of Holdfast to an interface that another IPAM serves.
 func (h *sim) restorePod() {
 	p := h.some(func(p *simPod) bool {
 		_, hasHome := h.home[simPlace{p.name, simFirst, true}]
-		return p.node == nil && p.machine == nil && !hasHome && !p.restored && !p.feigned && !p.back
+		_, isServed := p.networks[simFirst]
+		return (isServed || p.hostile()) && p.node == nil && p.machine == nil && !hasHome && !p.restored && !p.feigned && !p.back
 	})
 	if p == nil {
 		return
