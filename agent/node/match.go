@@ -71,7 +71,7 @@ func poolStoredWith(e *lease.Entry) string {
 }
 
 // storeNetworkWithAddresses changes the request so that the interface's network is stored with each address that the
-// request gets.
+// request gets. Any pod's addresses may be kept later, if a StatefulSet adopts the pod.
 func (x *addition) storeNetworkWithAddresses() {
 	r, n, renew := &x.request, x.in.Config, x.request.Renew
 	if x.isAhead() {

@@ -66,9 +66,9 @@ func (a *Agent) buildRequest(x *addition) {
 	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
 		x.poolsErr = a.addPoolsToRequest(x)
 	}
+	x.storeNetworkWithAddresses()
 	if r.Match = nil; r.Sticky {
 		x.judgeKeptAddresses()
-		x.storeNetworkWithAddresses()
 		r.Unsurveyed = func(stored json.RawMessage) bool { return a.surveys.isFirstSurveyPending(x, stored) }
 	}
 }

@@ -109,6 +109,23 @@ func TestKeeping(t *testing.T) {
 			h.runOn("b", p)
 			h.expect(p.uses(had), "the pod has its address")
 		}},
+		"AdoptedPodsAddressIsReplacedWhenItsNetworkIsRewired": {plays: simFeatures{networks: true}, script: func(h *sim) {
+			web := h.sets[0]
+			web.template = inStorage
+			p := h.member(web, 0)
+			p.restored = true
+			h.create(p)
+			h.runOn("a", p)
+			h.expect(h.recordOf(p, addr).Pool == "storage" && h.recordOf(p, addr).Link == "", "the endpoint of a pod without an owner has no link")
+			h.scale(web, 0, 1)
+			h.adopt(p, web)
+			h.round()
+			h.expect(h.recordOf(p, addr).Link == simStorage().link, "the kept address records its link")
+			web.template = simTemplate{simFirst: simRewired()}
+			p = h.deletePod(p)
+			h.runOn("a", p)
+			h.expect(!p.uses(addr), "the next pod has an address of the new subnet")
+		}},
 		"SandboxThatNoRecordShowsKeepsItsAddressAfterALostJournal": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			a := h.nodeNamed("a")

@@ -36,16 +36,18 @@ func simNet() simNetwork { return simNetwork{"net", "ens1", "10.0.0.0/16", "four
 
 func simStorage() simNetwork { return simNetwork{"storage", "ens2", "10.1.0.0/24", "storage", ""} }
 
+// simRewired is [simStorage] after a move to another link and subnet.
+func simRewired() simNetwork { return simNetwork{"storage", "ens5", "10.5.0.0/24", "rewired", ""} }
+
 // networks returns the networks that a pod of a namespace may have in this run.
 func (h *sim) networks(namespace string) []simNetwork {
 	all := []simNetwork{simNet(), simStorage()}
 	if h.plays.networks {
-		renamed, otherPool, sameLink, rewired := simNet(), simStorage(), simStorage(), simStorage()
+		renamed, otherPool, sameLink := simNet(), simStorage(), simStorage()
 		renamed.name = "renamed"
 		otherPool.pool4 = "backup"
 		sameLink.name, sameLink.pool4 = "backup", "backup"
-		rewired.link, rewired.subnet, rewired.pool4 = "ens5", "10.5.0.0/24", "rewired"
-		all = append(all, renamed, otherPool, sameLink, rewired)
+		all = append(all, renamed, otherPool, sameLink, simRewired())
 	}
 	if h.plays.tenant {
 		closed := simNetwork{namespace, "ens4", "10.2.0.0/24", "only-" + namespace, ""}
