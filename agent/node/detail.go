@@ -16,15 +16,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+// detailEncoder is the type of [lease.Pool.Detail].
+type detailEncoder = func(netip.Addr) json.RawMessage
+
 // gatewayAndRoutesEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings
-// that are stored with an address of the pool: its prefix, gateway and routes.
-func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools) (func(netip.Addr) json.RawMessage, error) {
+// that are stored with an address of the pool: its prefix, gateway, routes and network.
+func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools, n selection.NetworkConfig) (detailEncoder, error) {
 	spec := p.poolSpecForThisNode(pool)
 	subnet, err := netip.ParsePrefix(spec.Subnet)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: spec.subnet: %w", pool.Name, err)
 	}
-	d := cluster.AddressConfig{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway}
+	d := cluster.AddressConfig{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway, Network: n.Name, Link: n.Link}
 	if spec.Gateway != "" {
 		if d.Gateway, err = netip.ParseAddr(spec.Gateway); err != nil {
 			return nil, fmt.Errorf("pool %s: spec.gateway: %w", pool.Name, err)
@@ -56,30 +59,27 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 	}, nil
 }
 
-// refreshGatewayAndRoutes recomputes the gateway and routes of an address from the current spec of its pool.
-// It returns the stored value if the pool is gone, or if its subnet no longer contains the address. The automatic pool of
+// currentEncoder returns the encoder for an address by the current spec of its pool.
+// It returns false if the pool is gone, or if its subnet no longer contains the address. The automatic pool of
 // another application does not take the place of a pool that is gone, because it would count the address as its own.
-func (p *poolCache) refreshGatewayAndRoutes(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools) json.RawMessage {
+func (p *poolCache) currentEncoder(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools, n selection.NetworkConfig) (detailEncoder, bool) {
 	was, err := cluster.DecodeAddressConfig(stored)
 	if err != nil {
-		return stored
+		return nil, false
 	}
 	pool, ok := p.findPoolOfAddress(addr, was.Pool)
 	if !ok {
-		return stored
+		return nil, false
 	}
 	isSelected := slices.ContainsFunc(slices.Concat(s.IPv4, s.IPv6), func(o *v2beta1.SpiderIPPool) bool { return o.Name == pool.Name })
 	if pool.Name != was.Pool && application.IsAutomatic(pool) && !isSelected {
-		return stored
+		return nil, false
 	}
 	if subnet, err := p.poolSpecForThisNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {
-		return stored
+		return nil, false
 	}
-	now, err := p.gatewayAndRoutesEncoder(pool, s)
-	if err != nil {
-		return stored
-	}
-	return now(addr)
+	encode, err := p.gatewayAndRoutesEncoder(pool, s, n)
+	return encode, err == nil
 }
 
 // parseRoute parses a route of a pool. A route without gw goes through poolGateway. If that is the zero Addr,
@@ -103,7 +103,7 @@ func parseRoute(r v2beta1.Route, poolGateway netip.Addr) (cluster.Route, error) 
 // contains the address.
 func (p *poolCache) encodedGatewayAndRoutes(addr netip.Addr) json.RawMessage {
 	if pool, ok := p.findPoolOfAddress(addr, ""); ok {
-		if d, err := p.gatewayAndRoutesEncoder(pool, selection.SelectedPools{}); err == nil {
+		if d, err := p.gatewayAndRoutesEncoder(pool, selection.SelectedPools{}, selection.NetworkConfig{}); err == nil {
 			return d(addr)
 		}
 	}

@@ -70,24 +70,12 @@ func poolStoredWith(e *lease.Entry) string {
 	return stored.Pool
 }
 
-// storeNetworkWithAddresses changes the request so that the interface's network is stored with each address that the
-// request gets. Any pod's addresses may be kept later, if a StatefulSet adopts the pod.
-func (x *addition) storeNetworkWithAddresses() {
-	r, n, renew := &x.request, x.in.Config, x.request.Renew
+// networkToStore returns the network that is stored with each address of the interface. Any pod's addresses may be kept
+// later, if a StatefulSet adopts the pod.
+func (x *addition) networkToStore() selection.NetworkConfig {
+	n := selection.NetworkConfig{Name: x.in.Config.Name, Link: x.in.Config.Link}
 	if x.isAhead() {
 		n.Name = cmp.Or(n.Name, selection.UnnamedNetwork)
 	}
-	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		if renew != nil {
-			stored = renew(addr, stored)
-		}
-		return cluster.WithNetworkAndLink(stored, n.Name, n.Link)
-	}
-	for _, family := range r.Families {
-		for i, p := range family {
-			family[i].Detail = func(addr netip.Addr) json.RawMessage {
-				return cluster.WithNetworkAndLink(p.Detail(addr), n.Name, n.Link)
-			}
-		}
-	}
+	return n
 }

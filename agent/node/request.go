@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -63,10 +64,13 @@ func (a *Agent) buildRequest(x *addition) {
 	if len(x.in.IPAMClaim.IPs) > 0 {
 		r.HeldFor = ipamclaim.PinHolder(r.Namespace, x.in.IPAMClaim.Name).Identity()
 	}
-	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
-		x.poolsErr = a.addPoolsToRequest(x)
+	network := x.networkToStore()
+	r.Renew = func(_ netip.Addr, stored json.RawMessage) json.RawMessage {
+		return cluster.WithNetworkAndLink(stored, network.Name, network.Link)
 	}
-	x.storeNetworkWithAddresses()
+	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
+		x.poolsErr = a.addPoolsToRequest(x, network)
+	}
 	if r.Match = nil; r.Sticky {
 		x.judgeKeptAddresses()
 		r.Unsurveyed = func(stored json.RawMessage) bool { return a.surveys.isFirstSurveyPending(x, stored) }
@@ -75,7 +79,7 @@ func (a *Agent) buildRequest(x *addition) {
 
 // addPoolsToRequest adds the addresses that the interface may have of the selected pools, with the pod's routes for
 // that interface.
-func (a *Agent) addPoolsToRequest(x *addition) (err error) {
+func (a *Agent) addPoolsToRequest(x *addition, network selection.NetworkConfig) (err error) {
 	r, selected := &x.request, x.selected
 	if !x.isAhead() {
 		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
@@ -84,9 +88,12 @@ func (a *Agent) addPoolsToRequest(x *addition) (err error) {
 	}
 	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
 	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		return a.pools.refreshGatewayAndRoutes(addr, stored, selected)
+		if encode, ok := a.pools.currentEncoder(addr, stored, selected, network); ok {
+			return encode(addr)
+		}
+		return cluster.WithNetworkAndLink(stored, network.Name, network.Link)
 	}
-	r.Families, err = a.demand.poolsByFamily(selected)
+	r.Families, err = a.demand.poolsByFamily(selected, network)
 	pools := x.pools()
 	for _, family := range r.Families {
 		for i, p := range family {
