@@ -258,7 +258,10 @@ func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match Match) (Ent
 // rates k as exactly match. The caller holds l.mu.
 func (l *Lessee) isAllowedAtMatchLevel(r *Request, k Kept, match Match) bool {
 	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
-	return isAllowed && !l.isOnOtherInterface(r, k.Addr) && r.matchLevelOf(k) == match
+	e := l.entries[k.Addr]
+	isOnNoInterface := e.SandboxUnknown() && r.LacksInterface != nil && r.LacksInterface(e.Owner.Interface)
+	isAvailable := isOnNoInterface || !l.isOnOtherInterface(r, k.Addr)
+	return isAllowed && isAvailable && r.matchLevelOf(k) == match
 }
 
 // enteredStateLater reports whether x entered its state later than y. The zero Entry comes before all others.

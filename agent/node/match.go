@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -35,6 +36,7 @@ func (x *addition) judgeKeptAddresses() {
 		}
 		return lease.NoMatch // An interface's network is certain only at the ADD.
 	}
+	x.request.LacksInterface = func(name string) bool { return holder.LacksInterface(holder.PodInterfaceNames(x.pod.Object), name) }
 	x.request.Fits = func(addr netip.Addr, stored json.RawMessage) bool {
 		pool := heir.PoolOf(decode(lease.Kept{Addr: addr, Detail: stored}, selection.Moved))
 		refusal := selection.MayHave(&x.in, selection.Moved, pool, addr)

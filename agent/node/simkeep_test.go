@@ -71,12 +71,33 @@ func TestKeeping(t *testing.T) {
 			h.giveUpAwaited()
 		}}
 	}
+	// movesToNet2 loses the journal after the ADD of eth0, and before the one for the network that has moved.
+	movesToNet2 := func(from string) simScenario {
+		return simScenario{script: func(h *sim) {
+			p, a := h.createWeb(simTemplate{from: simStorage()}), h.nodeNamed("a")
+			h.runOn("a", p)
+			p.set.template = simTemplate{simFirst: simNet(), "net2": simStorage()}
+			p = h.deletePod(p)
+			h.bind(p, a)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.loseJournal(a)
+			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 2 && !p.uses(addr), "the journal is lost between two ADDs")
+			h.settle()
+			h.serve()
+			h.expect(p.sandbox.whole(p), "the pod starts")
+			h.expect(p.uses(addr), "the address follows its network")
+		}}
+	}
 	scaleDown := func(h *sim, s *simSet) { h.scale(s, 0, 0) }
 	playScenarios(t, map[string]simScenario{
-		"RequestEndsWithItsStatefulSet":            request("", 0, (*sim).deleteSet, false),
-		"RequestEndsWithAScaleDown":                request("", 1, scaleDown, false),
-		"RequestWaitsForAScaleUp":                  request("", 0, scaleDown, true),
-		"RequestOutlivesAStatefulSetThatRetainsIt": request("{whenDeleted: Retain}", 1, (*sim).deleteSet, true),
+		"ParkedAddressMovesAfterALostJournal":             movesToNet2(simFirst),
+		"AddressOfAFormerInterfaceMovesAfterALostJournal": movesToNet2("net1"),
+		"RequestEndsWithItsStatefulSet":                   request("", 0, (*sim).deleteSet, false),
+		"RequestEndsWithAScaleDown":                       request("", 1, scaleDown, false),
+		"RequestWaitsForAScaleUp":                         request("", 0, scaleDown, true),
+		"RequestOutlivesAStatefulSetThatRetainsIt":        request("{whenDeleted: Retain}", 1, (*sim).deleteSet, true),
 		"OrphanKeepsAnAddressThatWasRetainedBeforeAnUnseenScaleUp": {script: func(h *sim) {
 			web := h.sets[0]
 			web.retention = "{whenScaled: Retain}"
