@@ -73,6 +73,7 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 	unfinished := func() bool { return !replayed || a.Now().Before(holdEnd) }
 	for ctx.Err() == nil && unfinished() {
 		var err error
+		wereLeft := len(left)
 		if leased {
 			left, err = a.lessee.Restate(ctx, left, false)
 		} else {
@@ -84,7 +85,7 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 		}
 		if err != nil && ctx.Err() == nil {
 			a.Log.Warn("restate the journal", "outcome", "retry", "err", err)
-		} else if !replayed {
+		} else if !replayed || len(left) < wereLeft {
 			replayed = true
 			a.Log.Info(journalReplayedMessage, "blocksLeft", len(left))
 		}
@@ -100,7 +101,7 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 }
 
 // journalReplayedMessage is logged when the whole journal is replayed, except for addresses that another node
-// still leases.
+// still leases, and again whenever fewer blocks with such addresses are left.
 const journalReplayedMessage = "the journal is restated"
 
 // replayLeases writes all leases and pins from the journal to the API server again, after a restore of etcd. It

@@ -183,6 +183,8 @@ func (h *sim) passOneOf(times ...time.Duration) {
 	d := oneOf(h, times...)
 	if h.isReplayPending() {
 		d = min(d, 200*time.Millisecond) // agents have done that within seconds
+	} else if h.areBlocksLeft() {
+		d = min(d, 3*time.Second)
 	}
 	h.logf("%s pass", d)
 	h.pause(d)

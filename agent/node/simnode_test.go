@@ -60,6 +60,8 @@ type simNode struct {
 	memory   restore.State
 	replayed atomic.Bool
 	token    simToken
+	// hasBlocksLeft is set if the replay has had to wait for another node.
+	hasBlocksLeft atomic.Bool
 	// assignments is what the agents have logged about addresses.
 	assignments simAssignments
 	// running is the agent's process for the disk, which is another
@@ -189,7 +191,7 @@ func (h *sim) boot(n *simNode) {
 	a.Agent = &Agent{
 		Daemon: &daemon.Daemon{
 			Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
-			Log:     slog.New(simLog{slog.DiscardHandler, &n.replayed}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
+			Log:     slog.New(simLog{slog.DiscardHandler, n}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
 			History: restore.New(n.memory, func(m restore.State) error { n.memory = m; return nil }),
 		},
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,14 +33,17 @@ import (
 // simLog hears of the end of [Agent.replayJournal]'s first part.
 type simLog struct {
 	slog.Handler
-	replayed *atomic.Bool
+	node *simNode
 }
 
 func (simLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l simLog) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == journalReplayedMessage {
-		l.replayed.Store(true)
+		l.node.replayed.Store(true)
+		for a := range r.Attrs {
+			l.node.hasBlocksLeft.Store(a.Value.Int64() > 0)
+		}
 	}
 	return nil
 }
@@ -71,6 +73,11 @@ func (h *sim) isRecovering() bool {
 	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.JournalReplayWait
 }
 
+// areBlocksLeft reports whether an agent still has the time to replay addresses that another node had to yield first.
+func (h *sim) areBlocksLeft() bool {
+	return time.Since(h.restoredAt) < restore.JournalReplayWait && slices.ContainsFunc(h.nodes, func(n *simNode) bool { return n.hasBlocksLeft.Load() })
+}
+
 // restoreEtcd restores the API server's objects to an earlier version. All agents have seen a
 // renewal since, so that they know: the latest renewal is ten seconds old at most.
 func (h *sim) restoreEtcd() {
@@ -93,6 +100,7 @@ func (h *sim) restoreEtcdTo(then uint64) {
 	h.restoredAt = time.Now()
 	for _, n := range h.nodes {
 		n.replayed.Store(false)
+		n.hasBlocksLeft.Store(false)
 		n.number, _ = strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
 		if n.agent != nil {
 			n.agent.deaf = true
