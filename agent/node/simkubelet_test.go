@@ -187,8 +187,8 @@ func (h *sim) report(p *simPod) {
 				pod.Status.PodIPs = []corev1.PodIP{{IP: simElsewhere}}
 			}
 			pod.Status.PodIP = pod.Status.PodIPs[0].IP
-			if len(p.networks.annotations("")) > 0 && !p.withoutMultus {
-				pod.Annotations[nadv1.NetworkStatusAnnot] = p.networkStatus()
+			if len(p.networks.annotations("")) > 0 && !p.withoutMultus && p.annotated != p.sandbox {
+				pod.Annotations[nadv1.NetworkStatusAnnot], p.annotated = p.networkStatus(), p.sandbox
 			}
 		}
 		setReady(pod, whole)

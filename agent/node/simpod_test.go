@@ -77,7 +77,9 @@ type simPod struct {
 	finished bool // succeeded: no container runs or ever will
 	sandbox  *simSandbox
 	reported *simSandbox // the one that its status says it has
-	adding   *simOp
+	// annotated is the sandbox whose network status Multus has written, which it does only once.
+	annotated *simSandbox
+	adding    *simOp
 }
 
 func (p *simPod) sticky() bool { return p.set != nil || p.machine != nil }

@@ -182,8 +182,11 @@ func (h *sim) restorePods() {
 				p.node = h.nodes[i]
 			}
 		}
-		if pod.Status.PodIP != "" && p.reported == nil {
-			p.reported = &simSandbox{} // The kubelet corrects a status that is older than its last report.
+		// The kubelet corrects a status that is older than its last report.
+		if pod.Status.PodIP == "" {
+			p.reported = nil
+		} else if p.reported == nil {
+			p.reported = &simSandbox{}
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
 		for _, s := range h.sets {
