@@ -241,7 +241,9 @@ func (h *sim) adoptOrphan(p *simPod) {
 // expireOrphans lets more than a week pass if the addresses of an orphan are kept, and reports whether it has done so.
 func (h *sim) expireOrphans() bool {
 	isOrphans := func(e lease.Endpoint) bool { return e.RetainedAfter == identity.AfterOrphaning }
-	if !slices.ContainsFunc(h.storedEndpoints(), isOrphans) || h.isRecovering() {
+	// An agent that starts would repeat its request all week, and each one would wait for its turn afterwards.
+	isStarting := func(n *simNode) bool { return n.agent != nil && !n.agent.started }
+	if !slices.ContainsFunc(h.storedEndpoints(), isOrphans) || h.isRecovering() || slices.ContainsFunc(h.nodes, isStarting) {
 		return false
 	}
 	h.logf("a week passes")
