@@ -42,6 +42,9 @@ func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAd
 			if l.isAssignedToUnrelatedPod(addr, id) {
 				return false, nil
 			}
+			if err := l.checkPodMaySucceed(ctx, r, addr); err != nil {
+				return false, err
+			}
 			if ok, err := l.reserveAndConfirmPin(ctx, r, addr); ok || err != nil {
 				return ok, err
 			}
@@ -150,6 +153,18 @@ func (l *Lessee) checkPodIsOnThisNode(ctx context.Context, r *Request) error {
 		return fmt.Errorf("look %s/%s up: %w", r.Namespace, name, err)
 	}
 	return nil
+}
+
+// checkPodMaySucceed is [Lessee.checkPodIsOnThisNode] if the journal assigns the address to another pod. The request may be
+// a late one for that pod's predecessor.
+func (l *Lessee) checkPodMaySucceed(ctx context.Context, r *Request, addr netip.Addr) error {
+	l.mu.Lock()
+	e := l.entries[addr]
+	l.mu.Unlock()
+	if e.State != Assigned || e.Owner.PodUID == r.Owner.PodUID {
+		return nil
+	}
+	return l.checkPodIsOnThisNode(ctx, r)
 }
 
 // isAssignedToUnrelatedPod reports whether the journal assigns an address to an unrelated pod, although the
