@@ -1,7 +1,6 @@
 package lease_test
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -168,30 +167,6 @@ func TestPodWhoseLeaseHasMovedGetsItsAddressAgainWithoutAnEndpoint(t *testing.T)
 		}
 		if e, err := w.cluster.Endpoint(w.Context(), namespace, "vm"); !e.Has(source.addrs[0]) {
 			t.Errorf("the pod is answered, and its endpoint is %+v, %v", e, err)
-		}
-	})
-}
-
-func TestLateRequestTakesNoAddressThatTheNextPodHasOnAnotherInterface(t *testing.T) {
-	history(t, func(w *world) {
-		a := w.node("a")
-		p := pool("p", 0, "10.0.0.1-10.0.0.9")
-		first := a.add(w.member("web-0", a), p)
-		a.del(first)
-		next := w.member("web-0", a)
-		request := lease.Request{
-			Owner: lease.Owner{PodUID: next.uid, Interface: "moved"}, Container: "next", Namespace: namespace, Pod: "web-0", Sticky: true,
-			Families: [][]lease.Pool{{p}}, Match: func(lease.Kept) lease.Match { return lease.SameNetwork },
-		}
-		if got, err := a.Acquire(w.Context(), request); err != nil || got[0].Addr != first.addrs[0] {
-			t.Fatalf("the next pod gets %v, %v", got, err)
-		}
-		request.Owner, request.Container, request.Match = lease.Owner{PodUID: first.uid, Interface: ifname}, "", nil
-		if err := a.Prepare(w.Context(), request); !errors.Is(err, lease.ErrPodMoved) {
-			t.Errorf("the late request ends with %v", err)
-		}
-		if e, _ := a.entry(first.addrs[0]); e.Owner.PodUID != next.uid || e.Container != "next" {
-			t.Errorf("the address is not the running pod's: %+v", e)
 		}
 	})
 }

@@ -212,6 +212,30 @@ func TestStealFromLaterPodIsRefused(t *testing.T) {
 	})
 }
 
+func TestLateRequestTakesNoAddressThatTheNextPodHasOnAnotherInterface(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		first := a.add(w.member("web-0", a), p)
+		a.del(first)
+		next := w.member("web-0", a)
+		request := lease.Request{
+			Owner: lease.Owner{PodUID: next.uid, Interface: "moved"}, Container: "next", Namespace: namespace, Pod: "web-0", Sticky: true,
+			Families: [][]lease.Pool{{p}}, Match: func(lease.Kept) lease.Match { return lease.SameNetwork },
+		}
+		if got, err := a.Acquire(w.Context(), request); err != nil || got[0].Addr != first.addrs[0] {
+			t.Fatalf("the next pod gets %v, %v", got, err)
+		}
+		request.Owner, request.Container, request.Match = lease.Owner{PodUID: first.uid, Interface: ifname}, "", nil
+		if err := a.Prepare(w.Context(), request); !errors.Is(err, lease.ErrPodMoved) {
+			t.Errorf("the late request ends with %v", err)
+		}
+		if e, _ := a.entry(first.addrs[0]); e.Owner.PodUID != next.uid || e.Container != "next" {
+			t.Errorf("the address is not the running pod's: %+v", e)
+		}
+	})
+}
+
 // The pod is looked up between the read of the block and its update: had a
 // later pod been there in between, the version tells.
 func TestTakeOverLosesToLaterPodInBetween(t *testing.T) {
