@@ -217,10 +217,7 @@ func (l *Lessee) findRetainedAddr(ctx context.Context, r *Request, pools []Pool,
 	if e.Prepared() && e.Owner.PodUID == r.Owner.PodUID {
 		return e, true, nil // Prepare has confirmed the address for this pod.
 	}
-	var err error
-	if e.State == Assigned {
-		err = l.checkPodIsOnThisNode(ctx, r)
-	}
+	err := l.checkPodMaySucceed(ctx, r, e.Addr)
 	if err == nil {
 		ok, err = l.confirmPin(ctx, r, e.Addr)
 	}

@@ -155,13 +155,13 @@ func (l *Lessee) checkPodIsOnThisNode(ctx context.Context, r *Request) error {
 	return nil
 }
 
-// checkPodMaySucceed is [Lessee.checkPodIsOnThisNode] if the journal assigns the address to another pod. The request may be
-// a late one for that pod's predecessor.
+// checkPodMaySucceed is [Lessee.checkPodIsOnThisNode] if the journal has the address as Assigned. The request may be
+// a late one for a pod that is gone.
 func (l *Lessee) checkPodMaySucceed(ctx context.Context, r *Request, addr netip.Addr) error {
 	l.mu.Lock()
 	e := l.entries[addr]
 	l.mu.Unlock()
-	if e.State != Assigned || e.Owner.PodUID == r.Owner.PodUID {
+	if e.State != Assigned {
 		return nil
 	}
 	return l.checkPodIsOnThisNode(ctx, r)
