@@ -164,8 +164,18 @@ func (l *Lessee) hasAddrsAwaitingAdd(id Identity) bool {
 	return false
 }
 
-// removeFromEndpoint removes an entry's address from the SpiderEndpoint. The address's pin is already gone.
-func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) error {
+// removeFromEndpoint removes an entry's address from the SpiderEndpoint. The address's pin is already gone. No other
+// writer removes it while the pod waits, so the entry has to stay until this succeeds.
+func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) (err error) {
+	for range maxPinningAttempts {
+		if err = l.tryRemoveFromEndpoint(ctx, e); !errors.Is(err, ErrConflict) {
+			break
+		}
+	}
+	return err
+}
+
+func (l *Lessee) tryRemoveFromEndpoint(ctx context.Context, e *Entry) error {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -181,8 +191,8 @@ func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) error {
 	if len(ep.Addresses) == named {
 		return nil
 	}
-	if _, err := l.cluster.PutEndpoint(ctx, ep); err != nil && !errors.Is(err, ErrConflict) {
+	if _, err := l.cluster.PutEndpoint(ctx, ep); err != nil {
 		return fmt.Errorf("remove %s from the endpoint of %s/%s: %w", e.Addr, e.Namespace, e.Pod, err)
 	}
-	return nil // After a conflict, the controller removes the address.
+	return nil
 }

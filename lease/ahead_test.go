@@ -89,6 +89,25 @@ func TestAddressThatNoAddAsksForIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestGivenUpAddressLeavesTheEndpointDespiteConflicts(t *testing.T) {
+	for _, lasts := range []bool{false, true} {
+		history(t, func(w *world) {
+			n := w.node("a")
+			web := w.member("web-0", n)
+			addr := n.place(web, pool("v4", 0, "10.0.0.1-10.0.0.4"))
+			n.GiveUp(web.uid)
+			w.fault = once("PutEndpoint", 1, leasetest.Conflict)
+			if lasts {
+				w.fault = always("PutEndpoint", leasetest.Conflict)
+				w.wantErr(n.Tidy(w.Context()), lease.ErrConflict)
+				w.fault = nil
+			}
+			n.tidy()
+			n.wantGone(web, addr)
+		})
+	}
+}
+
 // aheadFor is how long an address that was placed ahead waits for its ADD.
 const aheadFor = 5 * time.Minute
 
