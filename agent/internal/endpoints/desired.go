@@ -65,8 +65,9 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	if !next.Sticky {
 		return next
 	}
-	next.EndsWith = w.Identities.IdentityOf(pod).EndsWith // The pod's owner may have changed.
-	noteOrphaningOrAdoption(&next, pod)
+	owner := w.ownerOf(pod, &first)
+	next.EndsWith = owner.endsWith
+	noteOrphaningOrAdoption(&next, owner.kind)
 	start := w.cniAddProgressOf(pod, entries)
 	var parked []lease.EndpointAddress
 	for _, a := range old.Addresses {

@@ -372,7 +372,8 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 			}
 		}
 	}
-	next.OwnerKind, next.OwnerName = identity.TopOwner(pod)
+	owner := w.ownerOf(pod, &entries[0])
+	next.OwnerKind, next.OwnerName = owner.kind, owner.name
 	return w.putEndpoint(ctx, next)
 }
 

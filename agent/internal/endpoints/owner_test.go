@@ -1,0 +1,37 @@
+package endpoints
+
+import (
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
+	w := New(Config{Identities: identity.AddressKeepingRules{StatefulSets: true, Machines: true}})
+	owners := []metav1.OwnerReference{
+		{APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: "web-0", UID: "machine", Controller: new(true)},
+		{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", UID: "set", Controller: new(true)},
+		{APIVersion: "example.com/v1", Kind: "Database", Name: "web", UID: "database", Controller: new(true)},
+		{},
+	}
+	for _, kind := range []string{"", identity.KindMachine} {
+		pinned := lease.Entry{Namespace: "default", Pod: "web-0", Kind: kind, Sticky: true}
+		for _, owner := range owners {
+			for _, keep := range []string{"", "true", "false"} {
+				pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+					Namespace: "default", Name: "web-0", OwnerReferences: []metav1.OwnerReference{owner},
+					Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{identity.KeepAnnotation: keep},
+				}}
+				o := w.ownerOf(pod, &pinned)
+				e := lease.Endpoint{Namespace: "default", Pod: "web-0", Sticky: true, OwnerKind: o.kind, EndsWith: o.endsWith}
+				if got := identity.OfEndpoint(&e, ""); got != pinned.Identity() {
+					t.Errorf("with owner %q and keep-address %q, the endpoint is of %s, and the pin of %s", owner.Kind, keep, got, pinned.Identity())
+				}
+			}
+		}
+	}
+}
