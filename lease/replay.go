@@ -168,6 +168,7 @@ func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool
 		if owned && e.Sticky && mayPin {
 			// Pin cannot fail: the address is leased here, and has no other pin.
 			_ = b.Pin(node.UID, e.Addr, e.Identity())
+			b.recordBearers([]Entry{e})
 		}
 	}
 	return waiting, more

@@ -117,6 +117,17 @@ func TestRestoredPinRecordsThePodsThatHaveGotItsAddressSinceTheSnapshot(t *testi
 	})
 }
 
+func TestPinThatAReplayCreatesRecordsItsPod(t *testing.T) {
+	history(t, func(w *world) {
+		a, p := w.node("a"), pool("p", 0, "10.0.0.1-10.0.0.2")
+		then := w.block(a.add(w.pod("front", a), p).addrs[0])
+		machine := a.add(w.launch("vm", "launcher-1", a), p)
+		w.restoreBlock(then)
+		a.replay(0)
+		w.wantBearers(machine.addrs[0], false, machine)
+	})
+}
+
 // The earlier pod ends after the later one has got the address, and etcd is restored
 // to a state in which there is only the earlier one.
 func TestAddressThatHasMovedIsNotClaimedBack(t *testing.T) {
