@@ -83,6 +83,8 @@ type Endpoint struct {
 	RetainedAfter string
 	// Refused lists the addresses that the endpoint has requested in vain. Writes leave the field unchanged.
 	Refused []netip.Addr
+	// Requested lists the addresses that were only requests when an agent read the endpoint. It is not stored.
+	Requested []netip.Addr
 	// EndsWith is the object whose deletion lets the SpiderEndpoint be garbage-collected, or the zero value
 	// if there is none.
 	EndsWith  Reference

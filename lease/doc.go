@@ -148,6 +148,8 @@
 // pod has used the endpoint, a user has deleted it, or its workload has come and gone.
 // An address that a node leases is first pinned to a
 // single pod, as for a static address. A restored pod asks for its earlier addresses as static ones.
+// The first write for a pod records only the requests that have their pin. The agent remembers the others for
+// the ADDs of that pod, until it restarts.
 // A refused request is noted in its endpoint, and is never pinned ([Endpoint].Refused). A node whose own
 // interface has a requested address takes the lease over and withdraws the pin, unless the pod's node has
 // taken it first.
@@ -577,8 +579,6 @@
 //   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
 //     publish only those that are pinned. If a restored snapshot is older than that change, the pod's endpoint may
 //     still record a kept address.
-//   - While a pod from an export starts, the status of its endpoint also lists the exported addresses of its other
-//     interfaces, even those that it cannot get.
 //
 // The controller lists a namespace's pods when a virtual machine is deleted whose address an earlier release has
 // pinned, and every 30 s while more than 64 of them have addresses from another IPAM or wait for static ones.

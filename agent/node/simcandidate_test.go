@@ -7,6 +7,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -125,6 +126,30 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.drain()
 			e, _ := h.storedEndpoint(simNamespace, p.name)
 			h.expect(e.PodUID == p.uid && !e.Has(taken), "the pod's endpoint lacks the refused address")
+		}},
+		"RequestOutsideAllPoolsIsNotPinnedWhenAClosedPoolGetsItsAddress": {script: func(h *sim) {
+			outside := netip.MustParseAddr("10.1.0.200")
+			h.export(simNamespace, "web-0", "StatefulSet", "net1", simStorage(), outside)
+			h.bind(h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()}), h.nodeNamed("b"))
+			h.lookAfter(h.pods["web-0"])
+			h.drain()
+			h.api.Put("spiderippools", &v2beta1.SpiderIPPool{
+				ObjectMeta: metav1.ObjectMeta{Name: "closed"},
+				Spec:       v2beta1.IPPoolSpec{Subnet: simStorage().subnet, IPs: []string{outside.String()}, NamespaceName: []string{simShop}},
+			})
+			h.round()
+			h.expect(meta.IsStatusConditionTrue(h.pool("closed").Status.Conditions, v2beta1.ConditionSurveyed), "the pool is surveyed")
+			h.expect(h.pinAt(outside) == lease.Pin{}, "the address has no pin")
+		}},
+		"RequestThatHasNoPinYetIsFulfilledForTheSecondInterface": {script: func(h *sim) {
+			for _, c := range h.controllers {
+				h.stopController(c)
+			}
+			h.export(simNamespace, "web-0", "StatefulSet", "net1", simStorage(), wanted)
+			p := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()})
+			h.runOn("a", p)
+			h.expect(p.uses(wanted), "the pod has the requested address")
+			h.startController(h.controllers[0])
 		}},
 		"ExportGivesNoPodTheAddressOfANode": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
 			h.keepOut(h.nodeNamed("b"), wanted)

@@ -54,7 +54,6 @@ const (
 	versionWithoutPool        simException = "version-without-pool: starts with the kept addresses alone"
 	keptWithoutItsNetwork     simException = "kept-without-its-network: does not record its network"
 	claimBrieflyUnpinned      simException = "claim-briefly-unpinned: while it moves an IPAMClaim's address"
-	requestListedAtStart      simException = "request-listed-at-start: also lists the exported addresses of its other interfaces"
 	listedUntilPodStarts      simException = "listed-until-pod-starts: may keep a released address until that pod starts"
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
 	listedOfEarlierNode       simException = "listed-of-earlier-node: or that an earlier Node object of its machine leases"

@@ -71,12 +71,6 @@ func (h *sim) export(namespace, name, kind, ifname string, n simNetwork, addr ne
 	h.noteRequest(name, ifname, n, addr)
 }
 
-// mayListRequest reports whether the status of an endpoint may list an address because its spec requests it.
-func (h *sim) mayListRequest(e *lease.Endpoint, addr netip.Addr) bool {
-	spec := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", e.Namespace+"/"+e.Pod).Spec
-	return h.allows(requestListedAtStart, spec != nil && strings.Contains(simJSON(spec.Requested), addr.String()+"/") && !slices.Contains(e.Refused, addr))
-}
-
 // replaceWithExport is `kubectl replace` of an export, which erases the status of an endpoint.
 func (h *sim) replaceWithExport(e *v2beta1.SpiderEndpoint) {
 	h.logf("the status of endpoint %s is erased", e.Name)

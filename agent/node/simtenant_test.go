@@ -264,7 +264,7 @@ func (h *sim) checkClosed() {
 		}
 	}
 	for _, e := range h.storedEndpoints() {
-		if e.Namespace == simTenant && !cluster.AwaitsFirstPod(&e) && slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return isClosed(a.Addr) && !h.mayListRequest(&e, a.Addr) }) {
+		if e.Namespace == simTenant && !cluster.AwaitsFirstPod(&e) && slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return isClosed(a.Addr) }) {
 			h.fail("the endpoint of the tenant's %s has an address of a closed pool", e.Pod)
 		}
 		if p := h.pods[e.Pod]; p != nil && !p.hostile() && slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool { return string(d.UID) == e.PodUID }) {

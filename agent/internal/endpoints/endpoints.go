@@ -1,8 +1,8 @@
 // Package endpoints keeps the SpiderEndpoints of a node's pods in sync with the journal. endpoints.go writes
-// an endpoint, desired.go computes its content, and machine.go chooses among the pods of a virtual machine.
+// an endpoint, desired.go computes its content, owner.go its owner, and machine.go chooses among a machine's pods.
 // repair.go finds outdated endpoints, lost.go removes addresses that a pod has lost, and replay.go rewrites
-// endpoints after a restore of etcd. view.go caches the API server's endpoints, and burst.go delays writes
-// while many pods start or leave.
+// endpoints after a restore of etcd. view.go caches the API server's endpoints, requests.go keeps an export's
+// requests out of them until they are granted, and burst.go delays writes while many pods start or leave.
 package endpoints
 
 import (

@@ -48,9 +48,7 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 	if end := latest.EndsWith; end != (lease.Reference{}) {
 		next.EndsWith = end
 	}
-	if next.Addresses, err = w.withoutUnpinnedRequests(ctx, &old); err != nil {
-		return err
-	}
+	next.Addresses = slices.Clone(old.Addresses)
 	for _, e := range entries {
 		next.Addresses = slices.DeleteFunc(next.Addresses, func(a lease.EndpointAddress) bool {
 			return a.Addr == e.Addr || a.SamePlace(toEndpointAddress(&e))
@@ -64,24 +62,6 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 		next.OwnerKind, next.OwnerName = workloadKindAndName(latest)
 	}
 	return w.putEndpoint(ctx, next)
-}
-
-// withoutUnpinnedRequests returns a copy of an endpoint's addresses that may be written as a record. The snapshot may be
-// older than the refusal of a request, so only its pin shows that it was granted.
-func (w *Writer) withoutUnpinnedRequests(ctx context.Context, e *lease.Endpoint) (granted []lease.EndpointAddress, err error) {
-	if !cluster.AwaitsFirstPod(e) {
-		return slices.Clone(e.Addresses), nil
-	}
-	for _, a := range e.Addresses {
-		b, err := w.Cluster.Block(ctx, lease.Name(lease.BlockOf(a.Addr)))
-		if cluster.IgnoreNotFound(err) != nil {
-			return nil, err
-		}
-		if pin, _ := b.PinAt(a.Addr); pin.Identity.Same(identity.OfEndpoint(e, a.Interface)) {
-			granted = append(granted, a)
-		}
-	}
-	return granted, nil
 }
 
 // compareByUse puts retained addresses before assigned ones, and each by their time. The journal may still have an

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -58,12 +56,12 @@ func NewCachingClient(c lease.Cluster) *CachingClient {
 }
 
 // Endpoint fetches an endpoint and updates the cache. Like PutEndpoint and DeleteEndpoint, it implements
-// [lease.Cluster]. The result lacks the requests that were refused, so that no write turns one into a record.
+// [lease.Cluster].
 func (v *CachingClient) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	e, err := v.Cluster.Endpoint(ctx, namespace, pod)
 	switch {
 	case err == nil:
-		e = v.setRequestsAside(e)
+		e = v.noteRequests(e)
 		v.store(e)
 	case errors.Is(err, lease.ErrNotFound):
 		v.forget(types.NamespacedName{Namespace: namespace, Name: pod})
@@ -72,6 +70,10 @@ func (v *CachingClient) Endpoint(ctx context.Context, namespace, pod string) (le
 }
 
 func (v *CachingClient) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
+	e, err := v.withoutUngrantedRequests(ctx, e)
+	if err != nil {
+		return lease.Endpoint{}, err
+	}
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
 		v.store(stored)
@@ -98,26 +100,6 @@ func (v *CachingClient) store(e lease.Endpoint) {
 	if !lease.Newer(v.cached[nameOf(&e)].Version, e.Version) {
 		v.cached[nameOf(&e)] = e
 	}
-}
-
-// setRequestsAside remembers an endpoint that awaits its first pod, and returns it without the refused addresses.
-func (v *CachingClient) setRequestsAside(e lease.Endpoint) lease.Endpoint {
-	if !cluster.AwaitsFirstPod(&e) {
-		return e
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.awaited[nameOf(&e)] = e
-	e.Addresses = slices.DeleteFunc(slices.Clone(e.Addresses), func(a lease.EndpointAddress) bool { return slices.Contains(e.Refused, a.Addr) })
-	return e
-}
-
-// Awaited returns an endpoint as it was while it awaited its first pod. The result is empty unless this agent has
-// read the endpoint in that state.
-func (v *CachingClient) Awaited(namespace, name string) *lease.Endpoint {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return new(v.awaited[types.NamespacedName{Namespace: namespace, Name: name}])
 }
 
 func (v *CachingClient) markConfirmed(e *lease.Endpoint, addr netip.Addr) {
