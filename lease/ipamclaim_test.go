@@ -53,3 +53,18 @@ func TestMachineGetsTheAddressOfItsIPAMClaimUnderThePolicyOfAnEarlierRelease(t *
 		}
 	})
 }
+
+// The collector removes a pin if the endpoint lacks its address for a moment, and the IPAMClaim then gets the address back.
+func TestRunningMachineGetsItsPinBackFromItsIPAMClaim(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		s := a.add(w.launch("vm", "launcher-1", a), pool("p", 0, "10.0.0.1-10.0.0.9"))
+		w.unpin(s)
+		w.hold(s.addrs[0].String(), lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: namespace, Name: "vm.lan"}.Identity())
+		a.restart()
+		a.wantReaffirm(true)
+		w.wantPinnedTo(s.addrs[0], s.identity())
+		w.wantBearers(s.addrs[0], false, s)
+		a.wantReaffirm(false)
+	})
+}

@@ -33,7 +33,7 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 // for. The caller holds l.mu.
 func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	pin, pinned := l.cachedPin(e.Addr)
-	pinnedToOther := pinned && !pin.Identity.Same(e.Identity())
+	pinnedToOther := pinned && !pin.Identity.Same(e.Identity()) && !pin.yieldsToUse()
 	switch {
 	case !l.isLeasedToThisNode(e.Addr):
 		return false
@@ -74,7 +74,8 @@ func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err e
 
 // restoreLeaseAndPin leases an entry's address to the node, if no node leases it and it is not pinned to
 // another StatefulSet pod or virtual machine. If the entry says that the address is pinned, the pin is
-// restored too. The results are the address's pin, and whether that pin belongs to the entry.
+// restored too, also in place of an IPAMClaim's. The results are the address's pin, and whether that pin belongs
+// to the entry.
 func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, belongsToEntry bool) {
 	id := e.Identity()
 	pin, pinned := b.PinAt(e.Addr)
@@ -84,6 +85,9 @@ func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, belongsToEntry
 		b.addToLease(node, singleOffset(Offset(e.Addr)))
 	}
 	if e.Sticky && e.PoolKnown() && b.LeasedTo(node.UID).Has(Offset(e.Addr)) {
+		if pin.yieldsToUse() && lessee.UID == node.UID {
+			_ = b.Drop(e.Addr, pin.Identity) // Drop cannot fail: the block has this pin, which outlives no pod.
+		}
 		b.Hold(e.Addr, id)
 		for i, p := range b.Pins {
 			// The pin's interface must not change in the update that takes the lease over.
