@@ -57,10 +57,16 @@ func (h *sim) hearOfRenewal() {
 	}
 }
 
-// wasRenewedSince reports whether the election's Lease existed at a version, and was renewed since.
+// wasRenewedSince reports whether the election's Lease existed at a version, and was renewed since. An early election
+// is no renewal for the earlier leader, which has not heard of it: the manual asks for a snapshot that is ten seconds old.
 func (h *sim) wasRenewedSince(version uint64) bool {
 	old, _ := h.api.At("leases", version)[simLeaseKey].(*coordinationv1.Lease)
-	return old != nil && restore.RecordFromLease(old).Renewals < restore.RecordFromLease(h.electionLease()).Renewals
+	if old == nil {
+		return false
+	}
+	haveTwoLeaders := h.controllers[0].process.leads.Load() && h.controllers[1].process.leads.Load()
+	isUnheard := haveTwoLeaders && old.Spec.RenewTime != nil && time.Since(old.Spec.RenewTime.Time) < 10*time.Second
+	return !isUnheard && restore.RecordFromLease(old).Renewals < restore.RecordFromLease(h.electionLease()).Renewals
 }
 
 // isReplayPending reports whether an agent has yet to replay its journal, and isRecovering whether
