@@ -8,7 +8,7 @@ type Rank int
 const (
 	// RankWanted means that a pod, an export, a backup or an IPAMClaim names the address, and that nothing shows it in use.
 	RankWanted Rank = iota
-	// RankUsed means that an annotation, an endpoint or another IPAM shows a pod with the address.
+	// RankUsed means that a running pod's annotation, an endpoint or another IPAM shows the address in use.
 	RankUsed
 	// RankReported means that a kubelet reports a pod with the address, or that several pods appear to have it.
 	RankReported

@@ -27,7 +27,8 @@ type Pod struct {
 	Reported int
 	// IPAMClaims lists the names of the IPAMClaims that the pod refers to.
 	IPAMClaims []string
-	// HasSandbox is false if the pod needs a new sandbox. Its status then lists the last sandbox's addresses.
+	// HasSandbox is false if the pod has not started yet, or needs a new sandbox. The status of the latter lists
+	// the last sandbox's addresses.
 	HasSandbox bool
 	// AwaitsSubnet is set for a restored pod that names a subnet and has not started. Its addresses are a request.
 	AwaitsSubnet bool
@@ -43,7 +44,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 		return Pod{}, false
 	}
 	_, without := cluster.NeedsNewSandbox(p)
-	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: !without}
+	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: cluster.HadSandbox(p) && !without}
 	of.AwaitsSubnet = identity.IsRestored(p) && !cluster.HadSandbox(p) && application.SubnetAnnotationKey(p.Annotations) != ""
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)

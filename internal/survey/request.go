@@ -16,10 +16,10 @@ type Request struct {
 func RequestOfEvidence(e *holder.Evidence) lease.PinRequest {
 	r := lease.PinRequest{Addr: e.Addr, Holder: e.Holder, Rank: lease.RankUsed}
 	switch {
-	case isAwaited(e):
-		r.Rank = lease.RankWanted
 	case e.Holder.Kind == lease.HolderSeveralPods, e.InStatus && !e.Unverified:
 		r.Rank = lease.RankReported
+	case isAwaited(e), e.Unverified && !e.InStatus: // The annotation of a pod that does not run may be from a backup.
+		r.Rank = lease.RankWanted
 	}
 	if e.Unverified {
 		r.PodUID = e.PodUID
