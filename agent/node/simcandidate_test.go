@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
@@ -103,6 +105,31 @@ func TestScenarioOfCandidates(t *testing.T) {
 				h.drain()
 			}
 			h.expect(second.uses(simStatic(3)), "the second pod has the address")
+		}},
+		"PodThatNeverStartedDoesNotListALostAddressThatASurveyHasPinned": {script: func(h *sim) {
+			p := h.createPod(simNamespace, "waiting", inNet(true))
+			h.bind(p, h.nodeNamed("a"))
+			lost := simStatic(3)
+			h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
+				ObjectMeta: metav1.ObjectMeta{
+					Namespace: simNamespace, Name: p.name,
+					OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: p.name, UID: types.UID(p.uid)}},
+				},
+				Status: v2beta1.EndpointStatus{OwnerControllerType: "Pod", OwnerControllerName: p.name, Current: v2beta1.EndpointPod{
+					UID: p.uid, Node: "a", IPs: []v2beta1.EndpointInterface{{Interface: simFirst, IPv4: lost.String() + "/16", IPv4Pool: "four"}},
+				}},
+			})
+			pool := h.pool("four").DeepCopy()
+			pool.Generation++
+			h.apply("spiderippools", pool)
+			h.pause(time.Minute)
+			h.drain()
+			h.expect(h.pinAt(lost).Holder().Key() == p.key(), "the survey has pinned the address")
+			h.listEndpoints(p.node)
+			h.drain()
+			h.agents()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(!e.Has(lost), "the endpoint lacks the address")
 		}},
 		"EndpointThatIsDeletedBetweenTwoInterfacesComesBackWithBoth": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
 			p := h.createWeb(simTemplate{simFirst: simStorage(), "net1": simNet()})

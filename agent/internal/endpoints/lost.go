@@ -42,12 +42,9 @@ func (w *Writer) dropLostAddresses(ctx context.Context, namespace, name string) 
 		if err != nil {
 			return err
 		}
-		_, isLeased := b.LesseeOf(evidence.Addr)
 		switch {
 		case w.isFromEarlierNode(evidence.Addr, &b):
-		case !e.Sticky && lacksSandbox(pod): // A pin then shows at most that the pod waits for the address.
-			lost = append(lost, evidence.Addr)
-		case !e.Sticky && !cluster.HadSandbox(pod) && isLeased: // Only the journal can give the pod a leased address.
+		case !e.Sticky && (lacksSandbox(pod) || !cluster.HadSandbox(pod)): // A pin then shows at most that the pod waits for the address.
 			lost = append(lost, evidence.Addr)
 		case isPinnedFor(&evidence, &b): // The pin stays as long as the endpoint lists the address.
 			w.View.markConfirmed(&e, evidence.Addr)
