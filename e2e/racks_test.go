@@ -33,11 +33,7 @@ func TestPodThatMovesToAnotherRackGetsAnAddressOfThatRack(t *testing.T) {
 	s.deletePods(before...)
 	after := s.ready("db", 1, before...)
 	s.within("10.6.13.98", "10.6.13.99", after)
-	warnings, err := s.cluster.Warnings(s.ctx, &after[0])
-	s.must(err)
-	if text := strings.Join(warnings, "\n"); !strings.Contains(text, "after its move: pool "+left+" is not for node "+nodes[1]) {
-		t.Errorf("no event says why the address is another one: %s", text)
-	}
+	s.complains(&after[0], "after its move: pool "+left+" is not for node "+nodes[1])
 	s.counts(grace, left, 0)
 }
 
