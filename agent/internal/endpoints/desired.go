@@ -170,6 +170,14 @@ func (s *cniAddProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool 
 	return !s.allAddsDone() || awaitsGroupNetwork
 }
 
+// podReports reports whether the pod's status lists addr, or its annotation does so for an interface whose addresses
+// the journal lacks. Without Multus, the annotation of a restored pod remains the copy from its backup.
+func (s *cniAddProgress) podReports(addr netip.Addr) bool {
+	return holder.IsInPodStatus(s.pod, addr) || slices.ContainsFunc(cluster.ReportedAddresses(s.pod), func(t lease.EndpointAddress) bool {
+		return t.Addr == addr && !s.isInterfaceAddAnswered(t.Interface)
+	})
+}
+
 // podNoLongerNeedsAddress reports whether the pod can do without an address that the journal does not list
 // for the pod. That is the case if the address's network or NIC was removed from the pod's template, or if
 // another IPAM serves the interface. A pod that merely started without Multus, DRANET or the webhook still
@@ -177,7 +185,7 @@ func (s *cniAddProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool 
 func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool {
 	_, partly := s.missingAddresses[a.Interface]
 	switch {
-	case partly || slices.ContainsFunc(cluster.ReportedAddresses(s.pod), func(t lease.EndpointAddress) bool { return t.Addr == a.Addr }):
+	case partly || s.podReports(a.Addr):
 		return false
 	case cluster.ReportsTooManyAddresses(s.pod):
 		return false

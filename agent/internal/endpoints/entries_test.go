@@ -110,3 +110,18 @@ func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) {
+	answered := lease.Entry{
+		Addr: netip.MustParseAddr("10.0.0.1"), State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
+	}
+	earlier := netip.MustParseAddr("10.0.0.2")
+	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{{Interface: "data", Addr: earlier}}}
+	for ifname, isKept := range map[string]bool{"eth0": false, "net1": true} {
+		pod := &corev1.Pod{Status: corev1.PodStatus{PodIP: "10.0.0.1", PodIPs: []corev1.PodIP{{IP: "10.0.0.1"}}}}
+		pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": `[{"interface": "` + ifname + `", "ips": ["10.0.0.2"]}]`}
+		if next := New(Config{}).desiredEndpoint(old, pod, []lease.Entry{answered}); next.Has(earlier) != isKept {
+			t.Errorf("the annotation lists %s on %s, and the endpoint has %v", earlier, ifname, next.Addresses)
+		}
+	}
+}
