@@ -43,8 +43,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if !cluster.MayHaveAddresses(p) {
 		return Pod{}, false
 	}
-	_, without := cluster.NeedsNewSandbox(p)
-	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: cluster.HadSandbox(p) && !without}
+	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: cluster.HasSandbox(p)}
 	of.AwaitsSubnet = identity.IsRestored(p) && !cluster.HadSandbox(p) && application.SubnetAnnotationKey(p.Annotations) != ""
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)

@@ -44,7 +44,7 @@ func (w *Writer) dropLostAddresses(ctx context.Context, namespace, name string) 
 		}
 		switch {
 		case w.isFromEarlierNode(evidence.Addr, &b):
-		case !e.Sticky && (lacksSandbox(pod) || !cluster.HadSandbox(pod)): // A pin then shows at most that the pod waits for the address.
+		case !e.Sticky && !cluster.HasSandbox(pod): // A pin then shows at most that the pod waits for the address.
 			lost = append(lost, evidence.Addr)
 		case isPinnedFor(&evidence, &b): // The pin stays as long as the endpoint lists the address.
 			w.View.markConfirmed(&e, evidence.Addr)

@@ -113,6 +113,12 @@ func NeedsNewSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
 	return metav1.Time{}, false
 }
 
+// HasSandbox reports whether the pod's status shows a sandbox, and the kubelet does not say that it has ended.
+func HasSandbox(pod *corev1.Pod) bool {
+	_, hasEnded := NeedsNewSandbox(pod)
+	return HadSandbox(pod) && !hasEnded
+}
+
 func isRunning(s corev1.ContainerStatus) bool { return s.State.Running != nil }
 
 // IsPodReady reports whether a pod is ready, and is not being deleted.
