@@ -2,6 +2,7 @@ package lease_test
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,7 +29,8 @@ func (n *node) replay(left int) {
 	for _, b := range n.leases().Blocks {
 		in = append(in, b.Prefix())
 	}
-	got, err := n.Restate(n.w.Context(), in, true)
+	slices.SortFunc(in, netip.Prefix.Compare)
+	got, err := n.Restate(n.w.Context(), slices.Compact(in), true)
 	if err != nil || len(got) != left {
 		n.w.Fatalf("%s has left %v, %v, want %d\n%s", n.id.Name, got, err, left, n.w)
 	}
