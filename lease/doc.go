@@ -95,9 +95,8 @@
 // object of that name, so only its guarded write can decide between two placements (model/README.md). An address is given up
 // by writing the endpoint without it. A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
 // collector or lessee write it again. An endpoint counts only with its pin. A lessee whose own journal says that an
-// earlier pod of the identity had the address needs only pin and lease, and does not read the endpoint.
-// So an identity that returns to a node before the collector has removed the pin of an address that it gave up
-// elsewhere gets that address back, and no event names the address that it had in between.
+// earlier pod of the identity had an address needs only pin and lease for it. But an endpoint that another node has written
+// goes before the journal, because the identity may have got another address there.
 //
 // A pin is removed in two updates: the first marks it, the second removes it. An
 // agent that needs the pin in between takes the mark off by an update of its own,

@@ -113,3 +113,18 @@ func TestEndpointGoesOnNamingAnAddressThatAnEarlierInterfaceHasGot(t *testing.T)
 		}
 	})
 }
+
+func TestEndpointFromAnotherNodeGoesBeforeTheJournal(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		old, later := pool("old", 0, "10.0.0.1-10.0.0.9"), pool("later", 0, "10.1.0.1-10.1.0.9")
+		web := w.member("web-0", a)
+		a.addIn(web, "net1", old)
+		web = a.nextMember(web, b)
+		home := b.addIn(web, "net1", later)
+		web = b.nextMember(web, a)
+		if got := a.addIn(web, "net1", pool("both", 0, "10.0.0.1-10.1.0.9")); got != home {
+			t.Errorf("the pod has %s, and its predecessor had %s\n%s", got, home, w)
+		}
+	})
+}

@@ -101,7 +101,7 @@ func catchAllPoolsPerFamily() [][]Pool {
 }
 
 // ReadEndpoint returns the SpiderEndpoint from which the next call for the request will start. That call does not
-// read it again. The result may be the zero value if the journal has an address of the identity for the interface,
+// read it again. The result may be the zero value if the journal has an address of this very pod for the interface,
 // because the call may then need no endpoint. The request needs no pools.
 func (l *Lessee) ReadEndpoint(ctx context.Context, r Request) (Endpoint, error) {
 	done, err := l.validateAndLockIdentity(ctx, &r)
@@ -109,11 +109,7 @@ func (l *Lessee) ReadEndpoint(ctx context.Context, r Request) (Endpoint, error) 
 		return Endpoint{}, err
 	}
 	defer done()
-	id := r.identity()
-	known := l.Where(func(e *Entry) bool {
-		isOwned := e.State == Retained || e.State == Assigned
-		return isOwned && e.Owner.PodUID != "" && e.Identity() == id
-	})
+	known := l.Where(func(e *Entry) bool { return e.Owner == r.Owner && (e.State == Retained || e.State == Assigned) })
 	if len(known) > 0 || l.Ready() != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -164,8 +160,8 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 }
 
 // findPinnedAddrs reserves and returns the addresses that are already pinned for the request's pod. left holds the
-// pools of each IP family that has no such address. An address that is retained on this node costs one read
-// of its block. Other addresses are found through the SpiderEndpoint.
+// pools of each IP family that has no such address. That costs one read of the SpiderEndpoint, and for an
+// address that is retained on this node one read of its block.
 func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
 	for _, pools := range missing {
 		e, ok, err := l.findBestPinnedAddr(ctx, r, pools)
@@ -186,11 +182,17 @@ func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Po
 }
 
 // findBestPinnedAddr looks among the pod's pinned addresses of one IP family for the address that suits the
-// requested interface best.
+// requested interface best. The journal goes before the endpoint, which is written in the background, unless another
+// node has written that: a pod there may have got other addresses than the journal knows.
 func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+	ep, err := l.fetchEndpoint(ctx, r)
+	first, second := l.findRetainedAddr, l.findPinnedAddrInEndpoint
+	if ep.Node != "" && ep.Node != l.node.Name {
+		first, second = second, first
+	}
 	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
-		if e, ok, err = l.findRetainedAddr(ctx, r, pools, match); !ok && err == nil {
-			e, ok, err = l.findPinnedAddrInEndpoint(ctx, r, pools, match)
+		if e, ok, err = first(ctx, r, pools, match); !ok && err == nil {
+			e, ok, err = second(ctx, r, pools, match)
 		}
 	}
 	return e, ok, err

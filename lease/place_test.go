@@ -56,13 +56,13 @@ func TestFirstPlacementPinsAndPoints(t *testing.T) {
 	})
 }
 
-func TestRecreatedPodCostsOneReadNoWrite(t *testing.T) {
+func TestRecreatedPodCostsTwoReadsNoWrite(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")
 		p := pool("p", 0, "10.0.0.1-10.0.0.4")
 		s := a.add(w.member("web-0", a), p)
 		next := w.recreate(s, a, a)
-		w.costs(func() { a.prepare(next, p) }, "Block")
+		w.costs(func() { a.prepare(next, p) }, "Endpoint", "Block")
 		w.costs(func() { w.wantAddrs(a.add(next, p).addrs, s.addrs) })
 	})
 }
@@ -269,7 +269,7 @@ func TestMarkIsTakenOffBeforeAnswer(t *testing.T) {
 		next := w.recreate(s, a, a)
 		w.change(s.addrs[0], func(b *lease.Block) error { return b.MarkReleasing(s.addrs[0], next.identity()) })
 		marked := w.block(s.addrs[0])
-		w.costs(func() { a.prepare(next, p) }, "Block", "PutBlock")
+		w.costs(func() { a.prepare(next, p) }, "Endpoint", "Block", "PutBlock")
 		w.wantAddrs(a.add(next, p).addrs, s.addrs)
 		// The collector's second update comes too late.
 		if err := marked.Unpin(s.addrs[0], next.identity()); err != nil {
@@ -589,7 +589,7 @@ func TestPinnedAddressMissingFromTheJournalIsRetained(t *testing.T) {
 		a.tidy()
 		a.wantState(s.addrs[0], lease.Retained)
 		next := w.member("web-0", a)
-		w.costs(func() { a.prepare(next, p) }, "Block")
+		w.costs(func() { a.prepare(next, p) }, "Endpoint", "Block")
 		e, ok := a.entry(s.addrs[0])
 		if !ok || string(e.Detail) != `{"from":"p"}` {
 			w.Errorf("the entry is %+v", e)
