@@ -149,8 +149,8 @@
 // pod has used the endpoint, a user has deleted it, or its workload has come and gone.
 // An address that a node leases is first pinned to a
 // single pod, as for a static address. A restored pod asks for its earlier addresses as static ones.
-// The first write for a pod records only the requests that have their pin. The agent remembers the others for
-// the ADDs of that pod, until it restarts or the pod is replaced.
+// The first write for a pod records only the requests that are pinned or in the journal. The agent remembers
+// the others for the ADDs of that pod, until it restarts or the pod is replaced.
 // A refused request is noted in its endpoint, and is never pinned ([Endpoint].Refused). A node whose own
 // interface has a requested address takes the lease over and withdraws the pin, unless the pod's node has
 // taken it first.

@@ -125,3 +125,16 @@ func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) 
 		}
 	}
 }
+
+func TestRequestThatTheJournalHasNeedsNoPinToBeRecorded(t *testing.T) {
+	granted, undecided := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
+	answered := lease.Entry{Addr: granted, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
+	exported := lease.Endpoint{
+		Sticky: true, Requested: []netip.Addr{granted, undecided},
+		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: granted}, {Interface: "net1", Addr: undecided}},
+	}
+	next := New(Config{}).desiredEndpoint(exported, &corev1.Pod{}, []lease.Entry{answered})
+	if !slices.Equal(next.Requested, []netip.Addr{undecided}) {
+		t.Errorf("%v are still requests, want only %s", next.Requested, undecided)
+	}
+}

@@ -13,7 +13,8 @@ import (
 )
 
 // A tenant can request any address in an endpoint's spec, and a survey believes an endpoint's status. So a write turns a
-// request into a record only if a pin shows that it was granted. The pod still asks for the others in its ADDs.
+// request into a record only if the journal or a pin shows that it was granted. The pod still asks for the others in
+// its ADDs.
 
 // noteRequests remembers an endpoint that awaits its first pod, and marks its addresses as requests.
 func (v *CachingClient) noteRequests(e lease.Endpoint) lease.Endpoint {
