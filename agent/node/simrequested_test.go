@@ -41,8 +41,9 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	want, ok := h.requested[at]
 	delete(h.requested, at)
 	_, isStatic := h.wantedBy(p, ifname)
+	isFromClaim := p.machine != nil && p.machine.claim != "" && slices.Contains(got, h.staticOf(p.machine)) // It may be deleted during the ADD.
 	switch {
-	case !ok || p.hostile() || p.restored || p.adopted || !p.v4 || isStatic || p.networks[ifname] != want.network:
+	case !ok || p.hostile() || p.restored || p.adopted || !p.v4 || isStatic || isFromClaim || p.networks[ifname] != want.network:
 	case p.uses(want.addr):
 		h.count("earlier address restored")
 	case h.allows(leasesHeldDown, h.hasWaitedForYield(p, want.addr)):

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 )
 
@@ -62,6 +63,13 @@ func (h *sim) deleteSet(s *simSet) {
 	h.logf("StatefulSet %s is deleted", s.name)
 	if strings.Contains(s.retention, "whenDeleted") {
 		h.promiseRetention(s)
+	} else if s.exists && !h.saying(s).Retention.WhenOrphaned {
+		// The agent's note of an earlier orphaning counts only for a controller that has missed this deletion.
+		h.waiveHomes(ownerDeleted, func(at simPlace, _ simHome) bool {
+			e, _ := h.storedEndpoint(simNamespace, at.identity)
+			of, _ := h.setOf(at.identity)
+			return of == s && e.RetainedAfter == identity.AfterOrphaning
+		})
 	}
 	maps.DeleteFunc(h.requested, func(at simPlace, _ simHome) bool { of, _ := h.setOf(at.identity); return of == s && s.exists })
 	s.exists = false
