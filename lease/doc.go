@@ -299,7 +299,7 @@
 //	Assigned  -> Retained   DEL, sticky                 D, then the answer
 //	Assigned  -> Cooling    DEL, otherwise              D, then the answer
 //	Retained  -> Assigned   same UID: no request        D, then the answer
-//	Retained  -> Assigned   other UID: C, a read        C, D, then the answer
+//	Retained  -> Assigned   other UID: C, two reads     C, D, then the answer
 //	(none)    -> Retained   to be taken over            D, then C: an update
 //	Retained  -> Assigned   taken over                  D, then the answer
 //	Retained  -> Cooling    C: the pin is gone          C, D
