@@ -484,7 +484,8 @@
 //     show to be in use. Any other address in use is safe only for the length of the
 //     quarantine, unless the caller finds it in a sandbox ([Lessee.Search]).
 //     The known ones have an [UnknownSandbox]: they come back when their pod is deleted, or when it has
-//     finished and the caller finds them in no sandbox, and not by a DEL. The network status of a pod that has never started may be a
+//     finished and the caller finds them in no sandbox, and not by a DEL. One that does not match the network of a later ADD
+//     is replaced, and stays as long, unless it is pinned and in no sandbox. The network status of a pod that has never started may be a
 //     copy, so it keeps an address from other pods, but only an ADD that asks for that address gets it. For a StatefulSet's
 //     pod it is pinned after the answer, as in an adoption, because an unknown sandbox may be using it.
 //   - A node that is cut off during a restore of etcd. It goes on assigning the free

@@ -329,6 +329,8 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 //   - the address of one family is still being pinned;
 //   - the lease of an address is gone;
 //   - a retained address does not match the interface any more.
+//
+// An address of an unknown sandbox that does not match is no longer the interface's own for that call either.
 func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 	if r.Owner.PodUID == "" {
 		return nil, nil
@@ -339,6 +341,7 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer done()
+	l.setAsideUnfitAddrs(&r)
 	got := l.reserveAllJournaledAddrs(&r)
 	defer l.unreserveAddrs(got)
 	if len(got) == 0 {

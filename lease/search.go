@@ -46,6 +46,19 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 	return l.flushJournal()
 }
 
+// setAsideUnfitAddrs drops the pool of each address of the request's interface that has an unknown sandbox and does not
+// match. No DEL ends such an entry, so it would answer every later ADD. It still keeps its address from other pods.
+func (l *Lessee) setAsideUnfitAddrs(r *Request) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.entries {
+		if e.Owner == r.Owner && e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && r.matchLevelOf(e.asMatchCandidate()) == NoMatch {
+			e.Detail = nil
+			l.setJournalEntry(e)
+		}
+	}
+}
+
 // Unassign corrects a rebuilt journal: the caller has seen that the pod of a pinned address runs without it. The address is
 // then retained. Nothing changes if an ADD has asked for the address since the caller read the entry.
 func (l *Lessee) Unassign(assumed Entry) error {

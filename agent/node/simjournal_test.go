@@ -1,7 +1,10 @@
 package node
 
 import (
+	"net/netip"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -23,5 +26,61 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.settle()
 			h.runOn("b", second)
 		}},
+		"StatefulSetsPodGetsNoAddressThatItsNetworkExcludes": {script: func(h *sim) {
+			h.restartWithItsAddressExcluded(h.createWeb(simTemplate{simFirst: simStorage()}))
+		}},
+		"ReplacedAddressStaysAsLongAsItsSandbox": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage()})
+			earlier := h.restartWithItsAddressExcluded(p)
+			h.left = append(h.left, &simLeft{pod: p, sandbox: earlier, forced: true})
+			h.finishCoolDowns()
+			h.expect(p.node.hasAssigned(earlier.addrs[simFirst][0]), "the address stays while the sandbox has it")
+			h.left = nil
+			h.finishCoolDowns()
+			h.expect(!p.node.hasAssigned(earlier.addrs[simFirst][0]), "the address is released with the sandbox")
+		}},
+		"InterfaceGetsNoAddressOfItsFormerNetwork": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()})
+			h.runOn("a", p)
+			former := p.sandbox.addrs["net1"][0]
+			p.set.template = simTemplate{simFirst: simNet(), "net1": simApps()}
+			h.putPool(simApps().pool4, simApps().subnet, "10.6.0.1")
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("a"))
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.agents()
+			h.loseJournal(p.node)
+			h.expect(p.node.agent == nil, "the journal is lost")
+			h.serve()
+			h.expect(p.uses(netip.MustParseAddr("10.6.0.1")), "the interface has an address of its network")
+			h.pause(time.Minute)
+			h.finishCoolDowns()
+			h.expect(!p.node.hasAssigned(former), "the former address is released")
+		}},
+		"OtherPodGetsNoAddressThatItsNetworkExcludes": {script: func(h *sim) {
+			h.restartWithItsAddressExcluded(h.createPod(simNamespace, "one", simTemplate{simFirst: simStorage()}))
+		}},
 	})
+}
+
+func (n *simNode) hasAssigned(addr netip.Addr) bool {
+	return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Assigned })
+}
+
+// restartWithItsAddressExcluded starts a pod, loses its node's journal, and starts it again. It returns the first sandbox.
+func (h *sim) restartWithItsAddressExcluded(p *simPod) *simSandbox {
+	h.runOn("a", p)
+	first, excluded := p.sandbox, p.addresses()[0]
+	h.loseJournal(p.node)
+	h.expect(p.node.agent == nil, "the journal is lost")
+	h.round()
+	h.exclude(excluded)
+	h.forgetHome(p.name)
+	h.kill(p)
+	h.lookAfter(p)
+	h.drain()
+	h.expect(p.sandbox.whole(p) && !p.uses(excluded), "the pod runs with another address")
+	return first
 }

@@ -17,7 +17,7 @@ import (
 // the agent has to assume that the pod has them all. A tenant can write the pod's report, so only the sandboxes refute that.
 
 // assumedAddresses returns the cached endpoint of a running pod, and those of its kept addresses that neither an ADD nor the
-// pod's report shows.
+// pod's report shows. Only the journal still has those that an ADD has replaced.
 func (w *Writer) assumedAddresses(pod *corev1.Pod) (e lease.Endpoint, assumed []netip.Addr) {
 	e, _ = w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: w.Identities.IdentityOf(pod).Name})
 	runs := cluster.PodAtOf(pod).Started && cluster.WouldRecreateSandbox(pod)
@@ -29,6 +29,13 @@ func (w *Writer) assumedAddresses(pod *corev1.Pod) (e lease.Endpoint, assumed []
 		isKnown := func(j *lease.Entry) bool { return j.Addr == a.Addr && j.State == lease.Assigned && !j.SandboxUnknown() }
 		if !reported.Has(a.Addr) && len(w.Lessee.Where(isKnown)) == 0 {
 			assumed = append(assumed, a.Addr)
+		}
+	}
+	journal := w.Lessee.OfPod(identity.RuntimePodUID(pod))
+	for _, j := range journal {
+		replaces := func(other lease.Entry) bool { return other.Owner == j.Owner && other.Answered() }
+		if j.Sticky && j.Phase() == lease.PhaseSandboxUnknown && !reported.Has(j.Addr) && !e.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
+			assumed = append(assumed, j.Addr)
 		}
 	}
 	return e, assumed
@@ -60,15 +67,15 @@ func (w *Writer) dropAssumedAddresses(ctx context.Context, namespace, name strin
 		wasAnswered := slices.ContainsFunc(journal, func(j lease.Entry) bool { return j.Addr == a.Addr && !j.SandboxUnknown() })
 		return slices.Contains(assumed, a.Addr) && !wasAnswered && progress.podNoLongerNeedsAddress(&a)
 	})
-	if len(e.Addresses) == listed {
-		return nil
-	}
 	for _, j := range journal {
-		if slices.Contains(assumed, j.Addr) && !e.Has(j.Addr) {
+		if slices.Contains(assumed, j.Addr) && !e.Has(j.Addr) && !slices.Contains(found, j.Addr) {
 			if err := w.Lessee.Unassign(j); err != nil {
 				return err
 			}
 		}
+	}
+	if len(e.Addresses) == listed {
+		return nil
 	}
 	return w.putEndpoint(ctx, e)
 }
