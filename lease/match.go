@@ -79,12 +79,13 @@ func (a *EndpointAddress) Parked() bool {
 	return strings.HasPrefix(a.Interface, displacedInterfacePrefix)
 }
 
-// Park appends an address to a list, under an unused placeholder interface name ([EndpointAddress.Parked]).
+// Park appends an address to a list, under an unused placeholder interface name ([EndpointAddress.Parked]). No address
+// of the other IP family shares that name, because a SpiderEndpoint stores one network for each interface.
 func Park(list []EndpointAddress, a EndpointAddress) []EndpointAddress {
 	if !a.Parked() {
 		a.Interface = displacedInterfacePrefix + a.Interface
 	}
-	for slices.ContainsFunc(list, a.SamePlace) {
+	for slices.ContainsFunc(list, func(b EndpointAddress) bool { return b.Interface == a.Interface }) {
 		a.Interface += "+"
 	}
 	return append(list, a)

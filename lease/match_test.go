@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-func TestParkedAddressesNeverShareAPlace(t *testing.T) {
+func TestParkedAddressesNeverShareAnInterface(t *testing.T) {
 	list := []lease.EndpointAddress{{Interface: "net1", Addr: addr("10.0.0.1")}}
 	for _, test := range []struct{ ifname, addr, want string }{
 		{"net1", "10.0.0.2", "was:net1"},
-		{"net1", "fd00::2", "was:net1"},
-		{"net1", "10.0.0.3", "was:net1+"},
-		{"was:net1", "10.0.0.4", "was:net1++"},
+		{"net1", "fd00::2", "was:net1+"},
+		{"net1", "10.0.0.3", "was:net1++"},
+		{"was:net1", "10.0.0.4", "was:net1+++"},
 		{"was:net2", "10.0.0.5", "was:net2"},
 	} {
 		list = lease.Park(list, lease.EndpointAddress{Interface: test.ifname, Addr: addr(test.addr)})

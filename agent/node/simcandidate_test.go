@@ -252,6 +252,30 @@ func TestScenarioOfCandidates(t *testing.T) {
 				h.expect(p.uses(static), "the pod has %s", static)
 			}
 		}},
+		"ParkedAddressesOfTwoNetworksStayApart": {script: func(h *sim) {
+			h.putPool(simApps().pool4, simApps().subnet, "10.6.0.1-10.6.0.2")
+			h.scale(h.createWeb(simTemplate{simFirst: simApps()}).set, 0, 2)
+			h.runOn("c", h.pods["web-0"])
+			h.control()
+			p := h.pods["web-1"] // It asks for both IP versions.
+			h.runOn("a", p)
+			kept := p.addresses()[0]
+			p.set.template = simTemplate{simFirst: simNet(), "net1": simApps()}
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("a"))
+			h.lookAfter(p)
+			h.drain()
+			both := p.sandbox.addrs[simFirst]
+			h.expect(len(both) == 2, "the first interface has both IP versions")
+			p.set.template = simTemplate{simFirst: simStorage(), "net1": simApps()}
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("b"))
+			h.lookAfter(p)
+			h.drain()
+			h.expect(h.recordOf(p, both[1]).Network == simNet().name, "the parked IPv6 address keeps its network")
+			h.serve()
+			h.expect(len(p.addresses()) == 2 && p.uses(kept), "the second interface has only the address of its network")
+		}},
 		"RenumberingGivesNoInterfaceTheOldAddressOfAnother": {script: func(h *sim) {
 			h.putPool("next", simNet().subnet, "10.0.1.1-10.0.1.4")
 			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
