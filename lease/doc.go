@@ -416,7 +416,7 @@
 // before [Lessee.Start]:
 //
 //   - Leases of addresses that the journal does not have end. Another node may have
-//     claimed them since the snapshot.
+//     claimed them since the snapshot. So do those of placements whose pin is gone, which another node may have taken over.
 //   - Addresses that it has are leased again. If another node leases one of them by the
 //     restored state, that node yields it when it replays its own journal. Until then an
 //     address in use is pinned to its single pod, so that no third node claims it.

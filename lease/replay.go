@@ -30,7 +30,7 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 		waiting, err := l.replayJournalIntoBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
 			journal := l.entriesInBlock(prefix)
 			b.recordBearers(journal)
-			journal = slices.DeleteFunc(journal, func(e Entry) bool { return e.Moved })
+			journal = slices.DeleteFunc(journal, func(e Entry) bool { return e.Moved || b.lacksPinOfPlacement(&e) })
 			b.removeFromLease(l.node.UID, b.LeasedTo(l.node.UID)&^entryAddrSet(journal))
 			return journal
 		})
@@ -42,6 +42,13 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 		}
 	}
 	return toRetry, errors.Join(errs...)
+}
+
+// lacksPinOfPlacement reports whether an entry only waits to finish or withdraw a pin that the block does not have. That
+// is no reason to lease the address: a pod on another node may have got it through that pin.
+func (b *Block) lacksPinOfPlacement(e *Entry) bool {
+	_, pinned := b.PinAt(e.Addr)
+	return !pinned && e.State == Placing && e.Phase() != PhaseAdoptionInterrupted
 }
 
 // replayJournalIntoBlock updates a block until it agrees with the journal, and returns the addresses that

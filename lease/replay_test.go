@@ -152,6 +152,29 @@ func TestAddressThatHasMovedIsNotClaimedBack(t *testing.T) {
 	})
 }
 
+func TestPlacementThatWasGivenUpIsNotLeasedAgain(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.2")
+		then := w.block(a.add(w.pod("front", a), p).addrs[0])
+		earlier := w.member("web-0", a)
+		placed := a.place(earlier, p)
+		if _, err := a.ReleasePod(earlier.owner().PodUID); err != nil {
+			t.Fatal(err)
+		}
+		later := b.add(w.member("web-0", b), p)
+		w.restoreBlock(then)
+		a.replay(0)
+		b.replay(0)
+		w.wantLessee(placed, b)
+		a.start()
+		a.tidy()
+		if pin, _ := w.pinAt(placed); pin.Identity != later.identity() {
+			t.Errorf("the address of the running pod has the pin %+v", pin)
+		}
+	})
+}
+
 func TestAddressGoesToTheIdentityThatHadItOnlyIfItIsFree(t *testing.T) {
 	for name, free := range map[string]bool{"free": true, "in-use": false} {
 		t.Run(name, func(t *testing.T) {
