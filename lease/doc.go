@@ -206,7 +206,8 @@
 //	                             that was placed ahead of an ADD that did not come, or that the pod
 //	                             runs without
 //	                             the lessee, the collector: create a missing one again for a pin
-//	                             that exists, unless it has ended with its owner
+//	                             that exists, unless it has ended with its owner, or the collector's
+//	                             last copy lacks a pinned address
 //	                             Kubernetes' garbage collector: delete it with its owner
 //	                             the collector: delete it when its pins and the pod that it names are gone, and
 //	                             note for how long its addresses are kept

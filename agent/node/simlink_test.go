@@ -143,6 +143,8 @@ type simWorld struct {
 	oneController atomic.Bool
 	// heldWatch is the resource whose changes no controller hears of, or empty.
 	heldWatch string
+	// endpointsExpire is set until a watch of endpoints has expired in place of its next events.
+	endpointsExpire atomic.Bool
 	// listedSetsAt is the API server's version when a controller last began a cache of StatefulSets.
 	listedSetsAt atomic.Uint64
 	// restores counts the restores of etcd, which lose the requests that are under way.
@@ -300,7 +302,7 @@ func (p *simProcess) travel(ctx context.Context, q *simRequest, heard chan<- sim
 // paceEvents returns how many of its due events a watch gets next, or the error with which it ends.
 func (p *simProcess) paceEvents(q *simRequest, due int) (int, error) {
 	switch v := p.world.await(q.key+" events", simCall{who: p, stage: stageEvents, resource: q.Resource}); {
-	case v.fault == faultExpired:
+	case v.fault == faultExpired, q.Resource == "spiderendpoints" && p.world.endpointsExpire.Swap(false):
 		return 0, apierrors.NewResourceExpired("too old resource version")
 	case v.fault == faultBroken || p.world.away.Load():
 		return 0, io.EOF

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // RestoreErasedStatuses writes the status of a SpiderEndpoint again if applying an export has erased it, until ctx
@@ -32,12 +34,29 @@ func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *recon
 		return
 	}
 	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
-		return false, restoreErasedStatus(ctx, c, was)
+		return false, restoreErasedStatus(ctx, c, caches, was)
 	})
 }
 
-// restoreErasedStatus gives an endpoint the status of its previous state, unless it has a status again.
-func restoreErasedStatus(ctx context.Context, c *cluster.Client, was *holder.Endpoint) error {
+// omitsPinnedAddress reports whether an earlier state of an endpoint lacks an address that is pinned to its identity. A
+// watch that has expired skips states, and to write such a state again would give that address up.
+func omitsPinnedAddress(caches *reconcile.Caches, was *lease.Endpoint) bool {
+	isOmitted := func(p lease.Pin) bool {
+		return p.Identity.Same(identity.OfEndpoint(was, p.Identity.Interface)) && !p.Releasing && !was.Has(p.Addr)
+	}
+	return slices.ContainsFunc(caches.Blocks.By(reconcile.IndexBlocksByPod, was.Namespace+"/"+was.Pod), func(b *ipblock.Object) bool {
+		return slices.ContainsFunc(b.Block.Pins, isOmitted)
+	})
+}
+
+// restoreErasedStatus gives an endpoint the status of its previous state, unless it has a status again. If that state is
+// incomplete, it leaves the endpoint of an existing pod to the pod's agent.
+func restoreErasedStatus(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, was *holder.Endpoint) error {
+	if omitsPinnedAddress(caches, &was.Record) {
+		if exists, err := isPodAlive(ctx, c, &was.Record); err != nil || exists {
+			return err
+		}
+	}
 	is, err := c.Endpoint(ctx, was.Namespace, was.Name)
 	if err != nil || !cluster.AwaitsFirstPod(&is) {
 		return cluster.IgnoreNotFound(err)

@@ -57,7 +57,7 @@ func checkCostOfBackups(t *testing.T, config *rest.Config, fleet *apitest.Fleet,
 
 	was := holder.NewEndpoint(patch("fleet-0", `{}`))
 	patch("fleet-0", `{"status":null}`)
-	if err := restoreErasedStatus(ctx, metered, was); err != nil || patch("fleet-0", `{}`).Status.Current.Node != "node" {
+	if err := restoreErasedStatus(ctx, metered, caches, was); err != nil || patch("fleet-0", `{}`).Status.Current.Node != "node" {
 		t.Errorf("the erased status is not written again: %v", err)
 	}
 	wantRequests("a status is erased", 2)

@@ -320,12 +320,12 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 	if !deleted.Record.Sticky {
 		return r.restoreRunningPodEndpoint(ctx, deleted.Record)
 	}
-	if !r.hasPins(deleted.Namespace, deleted.Name) {
-		return nil
+	if !r.hasPins(deleted.Namespace, deleted.Name) || omitsPinnedAddress(r.Caches, &deleted.Record) {
+		return nil // The lessees write a missing endpoint from their journals.
 	}
 	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
 	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
-		if stays, err := r.isPodAlive(ctx, &deleted.Record); err != nil || !stays {
+		if stays, err := isPodAlive(ctx, r.cluster, &deleted.Record); err != nil || !stays {
 			return err
 		}
 	}

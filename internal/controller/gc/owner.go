@@ -98,8 +98,8 @@ func (r *reconciler) restoreRunningPodEndpoint(ctx context.Context, deleted leas
 
 // isPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod
 // would write the endpoint again.
-func (r *reconciler) isPodAlive(ctx context.Context, e *lease.Endpoint) (bool, error) {
-	pod, err := r.cluster.Kube().Pods(e.Namespace).Get(ctx, e.Pod, metav1.GetOptions{})
+func isPodAlive(ctx context.Context, c *cluster.Client, e *lease.Endpoint) (bool, error) {
+	pod, err := c.Kube().Pods(e.Namespace).Get(ctx, e.Pod, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil
 	}
