@@ -32,11 +32,6 @@ import (
 var servers apitest.Servers
 
 func TestMain(m *testing.M) {
-	// Idle connections to the API servers outlive their tests. Their pings would draw from crypto/rand, which a
-	// simulation replaces for the whole process.
-	if err := os.Setenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS", "0"); err != nil {
-		panic(err)
-	}
 	os.Exit(servers.Main(m))
 }
 

@@ -190,7 +190,11 @@ func simulate(t *testing.T, seed uint64, clients *simClients, play func(*sim)) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	defer silenceClientGo()()
 	runtime.GC()
-	cryptotest.SetGlobalRandom(t, seed)
+	// This replaces crypto/rand for the whole process, where the connections of other tests go on reading it.
+	// No such test runs beside seeds that repeat.
+	if clients.seedsRepeat {
+		cryptotest.SetGlobalRandom(t, seed)
+	}
 	utilrand.Seed(int64(seed))
 	mathrand.Seed(int64(seed)) //lint:ignore SA1019 backoff has no generator of its own
 	synctest.Test(t, func(t *testing.T) {

@@ -47,6 +47,8 @@ type simClients struct {
 	policies policytest.Policies
 	webhooks []policytest.Webhook
 	schemas  memapi.Schemas
+	// seedsRepeat is set if the test is linked by tools/fixed-runtime.
+	seedsRepeat bool
 }
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
@@ -73,7 +75,7 @@ func (h *sim) drawFeatures() {
 }
 
 func newSimClients(t *testing.T) *simClients {
-	c := &simClients{http: &http.Client{Transport: simLink{}}}
+	c := &simClients{http: &http.Client{Transport: simLink{}}, seedsRepeat: isRuntimeFixed(t)}
 	c.config = cluster.NewRESTConfig(&rest.Config{Host: "http://api"}, "simulation")
 	var err error
 	if c.kube, err = kube.New(c.config, c.http); err != nil {
