@@ -217,10 +217,12 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 }
 
 // hasAnother reports whether a journal or the endpoint still has a second address of the identity in the network of a home.
+// An address without a recorded network is in that of its interface.
 func (h *sim) hasAnother(p *simPod, home simHome) bool {
 	e, _ := h.storedEndpoint(p.namespace, p.identity())
 	isSecond := func(a lease.EndpointAddress) bool {
-		return h.recordOf(p, a.Addr).Network == home.network.name && a.Addr != home.addr && a.Addr.Is4() == home.addr.Is4()
+		network := cmp.Or(h.recordOf(p, a.Addr).Network, p.networks[a.Interface].name)
+		return network == home.network.name && a.Addr != home.addr && a.Addr.Is4() == home.addr.Is4()
 	}
 	return slices.ContainsFunc(e.Addresses, isSecond) || slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {

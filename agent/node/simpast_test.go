@@ -65,15 +65,18 @@ func (h *sim) addStranger(namespace string, addr netip.Addr, onFurtherInterface 
 	h.strangers = append(h.strangers, s)
 }
 
-// foundTakenOver makes a StatefulSet's pod that runs with addresses of another IPAM, and its endpoint.
-// The next pod of the name has to get them too.
 func (h *sim) foundTakenOver() {
-	if len(h.strangers) == 0 || h.random.IntN(2) == 0 {
-		return
+	if len(h.strangers) > 0 && h.random.IntN(2) != 0 {
+		h.runWebFromBefore(inNet(h.seed%2 == 1))
 	}
+}
+
+// runWebFromBefore makes a StatefulSet's pod that runs with addresses of another IPAM, and its endpoint.
+// The next pod of the name has to get them too.
+func (h *sim) runWebFromBefore(networks simTemplate) {
 	p, n := h.member(h.sets[0], 0), h.nodes[0]
 	p.set = h.sets[0]
-	p.attach(inNet(h.seed%2 == 1))
+	p.attach(networks)
 	h.create(p)
 	h.runFromBefore(p, n, netip.MustParseAddr("10.0.0.12"), netip.MustParseAddr("10.0.0.18"))
 	endpoint := &v2beta1.SpiderEndpoint{

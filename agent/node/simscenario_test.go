@@ -73,6 +73,24 @@ func TestScenario(t *testing.T) {
 				h.serve()
 				h.expect(p.sandbox.whole(p) && p.uses(addr("10.1.0.1")), "the pod starts with the address")
 			}},
+		"InterfaceKeepsItsAddressOfAnotherIPAMAfterPodsThatNeverStarted": {
+			before: func(h *sim) {
+				h.sets[0].template = inNet(true)
+				h.scale(h.sets[0], 0, 1)
+				h.runWebFromBefore(inNet(true))
+			},
+			script: func(h *sim) {
+				p := h.pods["web-0"]
+				p.set.template = simTemplate{simFirst: simNet(), "net1": simStorage()}
+				p = h.deletePod(p)
+				h.bind(p, h.nodeNamed("b"))
+				h.lookAfter(p)
+				h.drain()
+				p.set.template = simTemplate{"net1": simNet()}
+				p = h.deletePod(p)
+				h.runOn("c", p)
+				h.expect(p.uses(addr("10.0.0.18")), "the interface has its own address, and not that of the first one")
+			}},
 		"AddressFollowsItsNetworkPastAPodWithoutMultus": {script: func(h *sim) {
 			p := h.createWeb(simTemplate{"net1": simStorage()})
 			h.runOn("a", p)
