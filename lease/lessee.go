@@ -341,7 +341,6 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer done()
-	l.setAsideUnfitAddrs(&r)
 	got := l.reserveAllJournaledAddrs(&r)
 	defer l.unreserveAddrs(got)
 	if len(got) == 0 {
@@ -374,14 +373,15 @@ func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Owner != r.Owner {
-			continue
+		if e.Owner == r.Owner {
+			got = append(got, l.setAsideIfUnfit(r, e))
 		}
+	}
+	for _, e := range got {
 		mayRecall := e.State == Retained || e.Answered() || e.Phase() == PhaseAdoptionInterrupted
 		if !mayRecall || l.hasLeaseMoved(&e) || r.isRetainedForOtherAttachment(&e) {
 			return nil
 		}
-		got = append(got, e)
 	}
 	if slices.ContainsFunc(got, func(e Entry) bool { return e.Together > len(got) }) {
 		return nil

@@ -46,17 +46,14 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 	return l.flushJournal()
 }
 
-// setAsideUnfitAddrs drops the pool of each address of the request's interface that has an unknown sandbox and does not
-// match. No DEL ends such an entry, so it would answer every later ADD. It still keeps its address from other pods.
-func (l *Lessee) setAsideUnfitAddrs(r *Request) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.entries {
-		if e.Owner == r.Owner && e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && r.matchLevelOf(e.asMatchCandidate()) == NoMatch {
-			e.Detail = nil
-			l.setJournalEntry(e)
-		}
+// setAsideIfUnfit drops the pool of an address that has an unknown sandbox and does not match the request. No DEL ends such
+// an entry, so it would answer every later ADD. It still keeps its address from other pods. The caller holds l.mu.
+func (l *Lessee) setAsideIfUnfit(r *Request, e Entry) Entry {
+	if e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && r.matchLevelOf(e.asMatchCandidate()) == NoMatch {
+		e.Detail = nil
+		l.setJournalEntry(e)
 	}
+	return e
 }
 
 // Unassign corrects a rebuilt journal: the caller has seen that the pod of a pinned address runs without it. The address is

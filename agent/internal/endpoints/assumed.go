@@ -17,8 +17,8 @@ import (
 // the agent has to assume that the pod has them all. A tenant can write the pod's report, so only the sandboxes refute that.
 
 // assumedAddresses returns the cached endpoint of a running pod, and those of its kept addresses that neither an ADD nor the
-// pod's report shows. Only the journal still has those that an ADD has replaced.
-func (w *Writer) assumedAddresses(pod *corev1.Pod) (e lease.Endpoint, assumed []netip.Addr) {
+// pod's report shows. Only the pod's entries in the journal still have those that an ADD has replaced.
+func (w *Writer) assumedAddresses(pod *corev1.Pod, journal []lease.Entry) (e lease.Endpoint, assumed []netip.Addr) {
 	e, _ = w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: w.Identities.IdentityOf(pod).Name})
 	runs := cluster.PodAtOf(pod).Started && cluster.WouldRecreateSandbox(pod)
 	if w.FindInSandboxes == nil || !runs || !e.Sticky || e.PodUID != string(pod.UID) || w.Lessee.Ready() != nil {
@@ -31,7 +31,6 @@ func (w *Writer) assumedAddresses(pod *corev1.Pod) (e lease.Endpoint, assumed []
 			assumed = append(assumed, a.Addr)
 		}
 	}
-	journal := w.Lessee.OfPod(identity.RuntimePodUID(pod))
 	for _, j := range journal {
 		replaces := func(other lease.Entry) bool { return other.Owner == j.Owner && other.Answered() }
 		if j.Sticky && j.Phase() == lease.PhaseSandboxUnknown && !reported.Has(j.Addr) && !e.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
@@ -47,11 +46,11 @@ func (w *Writer) dropAssumedAddresses(ctx context.Context, namespace, name strin
 	if pod == nil {
 		return nil
 	}
-	e, assumed := w.assumedAddresses(pod)
+	journal := w.Lessee.OfPod(identity.RuntimePodUID(pod))
+	e, assumed := w.assumedAddresses(pod, journal)
 	if len(assumed) == 0 {
 		return nil
 	}
-	journal := w.Lessee.OfPod(identity.RuntimePodUID(pod))
 	found, err := w.FindInSandboxes(ctx, assumed)
 	if err != nil {
 		return err

@@ -41,7 +41,8 @@ func (w *Writer) EnqueueOutdated() {
 		}
 	}
 	for _, pod := range w.Pods.All() {
-		if _, assumed := w.assumedAddresses(pod); len(assumed) > 0 || w.mayListLostAddress(pod) || w.needsRepair(pod, entriesForEndpoint(journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)])) {
+		entries := journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)]
+		if _, assumed := w.assumedAddresses(pod, entries); len(assumed) > 0 || w.mayListLostAddress(pod) || w.needsRepair(pod, entriesForEndpoint(entries)) {
 			w.Enqueue(pod.Namespace, pod.Name)
 		}
 	}
