@@ -322,12 +322,12 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 // them to the request's sandbox. It never asks the cluster, so it works while the API server is unreachable
 // and before [Lessee.Start]. The request needs no pools.
 //
-// Recall returns nil if the journal may not have all addresses of the owner. Call
+// Recall returns nil if the journal may not have exactly the addresses of the owner. Call
 // [Lessee.Acquire] then. The cases are:
 //   - the sandbox of an address is unknown ([Entry.SandboxUnknown]);
 //   - [Lessee.Prepare] has assigned an address, by the pools known at that time;
 //   - the address of one family is still being pinned;
-//   - the lease of an address is gone;
+//   - the lease of an address is gone, or has returned after an ADD replaced the address;
 //   - a retained address does not match the interface any more.
 //
 // An address of an unknown sandbox that does not match is no longer the interface's own for that call either.
@@ -368,7 +368,7 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 }
 
 // reserveAllJournaledAddrs reserves and returns the addresses that the journal has for the request's pod and
-// interface. It returns nil unless the journal is certain to have all of them.
+// interface. It returns nil unless the journal is certain to have all of them, and no others.
 func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -377,9 +377,10 @@ func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 			got = append(got, l.setAsideIfUnfit(r, e))
 		}
 	}
-	for _, e := range got {
+	for i, e := range got {
 		mayRecall := e.State == Retained || e.Answered() || e.Phase() == PhaseAdoptionInterrupted
-		if !mayRecall || l.hasLeaseMoved(&e) || r.isRetainedForOtherAttachment(&e) {
+		isSecond := slices.ContainsFunc(got[:i], func(other Entry) bool { return other.Addr.Is6() == e.Addr.Is6() })
+		if !mayRecall || isSecond || l.hasLeaseMoved(&e) || r.isRetainedForOtherAttachment(&e) {
 			return nil
 		}
 	}

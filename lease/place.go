@@ -30,7 +30,8 @@ var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 // Prepare does the API requests for a pod with pinned addresses in advance, after the pod is bound to this
 // node and before its ADD. It confirms an address that is retained here, or takes over an address that is
 // leased to another node. A pod that has no address yet gets new addresses only with [Request.PlaceAhead]
-// (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container.
+// (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container. Prepare leaves an
+// interface alone that a sandbox has an address for, even one whose lease is gone.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	done, err := l.validateAndLockIdentity(ctx, &r)
 	if err != nil {
@@ -42,7 +43,8 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	}
 	got, missing := l.reserveOwnedAddrs(&r)
 	defer l.unreserveAddrs(got)
-	if len(missing) == 0 {
+	isAnswered := func(e *Entry) bool { return e.Owner == r.Owner && e.Answered() }
+	if len(missing) == 0 || len(l.Where(isAnswered)) > 0 {
 		return nil
 	}
 	if err := l.Ready(); err != nil {

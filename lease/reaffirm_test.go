@@ -3,6 +3,7 @@ package lease_test
 import (
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -133,5 +134,37 @@ func TestReaffirmRecordsBothPodsOfAMigrationAgain(t *testing.T) {
 		a.wantReaffirm(true)
 		w.wantBearers(at, false, target, source)
 		w.wantLeasedTo(at, "b")
+	})
+}
+
+// A StatefulSet has adopted the pod after its ADD.
+func TestNothingIsPreparedAfterTheAddOfAnAddressWithoutALease(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		s := a.add(w.pod("web-0", a), p)
+		a.loseBlock(s.addrs[0], func(*lease.Block) {})
+		r := s.request("", p)
+		r.Sticky, r.PlaceAhead = true, true
+		if err := a.Prepare(w.Context(), r); err != nil || len(a.Entries()) != 1 {
+			w.Errorf("Prepare returned %v, and the journal has %d addresses\n%s", err, len(a.Entries()), w)
+		}
+	})
+}
+
+func TestInterfaceGetsOneAddressAfterTheLeaseOfAReplacedOneHasReturned(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		first := a.add(w.pod("front", a), p)
+		a.loseBlock(first.addrs[0], func(*lease.Block) {})
+		w.pass(time.Second)
+		second := a.add(first.pod, p)
+		if _, err := a.Reaffirm(w.Context(), everyPodLives); err != nil {
+			w.Fatal(err)
+		}
+		w.wantLeasedTo(first.addrs[0], "a")
+		a.wantNoRecall(first.pod)
+		w.wantAddrs(a.add(first.pod, p).addrs, second.addrs)
 	})
 }
