@@ -271,10 +271,11 @@ func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	at, _ := b.LesseeOf(addr)
 	pin, _ := b.PinAt(addr)
 	isPinnedLater := p.adopted || h.lastAnswers[addr] == simAnswered{p, true}
+	mayLackLease := h.setBacks > 0 || p.sandbox.nodeUID != p.node.uid(h)
 	switch {
 	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
 		return true
-	case h.allows(pinnedUntilLeased, h.setBacks > 0 && at.UID != p.sandbox.nodeUID && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
+	case h.allows(pinnedUntilLeased, mayLackLease && at.UID != p.sandbox.nodeUID && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
 		return true
 	case p.sticky() && !isPinnedLater:
 		return h.mayLose(p)
