@@ -162,6 +162,18 @@ func TestScenario(t *testing.T) {
 			h.drain()
 			h.expect(p.sandbox.whole(p), "the ADD ends with the pools from its start")
 		}},
+		"AutomaticPoolMakesUpForAnAddressThatAPodHasFromAnotherPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.putPool("written", simApps().subnet, "10.6.0.20")
+			h.runOn("a", h.createPod(simNamespace, "other", simTemplate{simFirst: simApps()}))
+			h.subnets.deployments[0].size = "+0"
+			pods := h.deploy(1)
+			h.putPool("written", simApps().subnet, "10.6.0.1")
+			pool := h.automaticPools()[0].DeepCopy()
+			pool.Spec.IPs = []string{"10.6.0.20"}
+			h.api.Put("spiderippools", pool)
+			h.round()
+			h.runOn("b", pods...)
+		}},
 		"JobWithEightDigitsGetsAPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.createJob("report-28122026")
 		}},

@@ -164,7 +164,6 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	own := caches.Pools.By(reconcile.IndexAutomaticPoolsBySubnet, name)
 	for _, pool := range own {
 		networks = appendNetwork(networks, &pool.Spec)
-		records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name)...)
 	}
 	if w != nil {
 		w.forgetDeleted(s.Now)
@@ -180,6 +179,7 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	}
 	records.Blocks = caches.Blocks.Overlapping(networks...)
 	for _, b := range records.Blocks {
+		records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexEndpointsByBlock, b.Name)...)
 		for _, pin := range b.Block.Pins {
 			if e, ok := caches.Endpoints.Get(pin.Holder().Key()); ok && !cluster.AwaitsFirstPod(&e.Record) {
 				records.Endpoints = append(records.Endpoints, e)

@@ -114,15 +114,12 @@ func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 	if e == nil {
 		return
 	}
+	enqueue := r.enqueueUsage
 	if cluster.AwaitsFirstPod(&e.Record) {
-		for _, a := range e.Record.Addresses {
-			r.enqueueDemand(r.subnetsOverlapping(lease.BlockOf(a.Addr))...)
-		}
+		enqueue = r.enqueueDemand
 	}
-	for _, name := range e.Pools() {
-		if pool, ok := r.Caches.Pools.Get(name); ok && application.IsAutomatic(pool) {
-			r.enqueueUsage(pool.Labels[application.LabelSubnet])
-		}
+	for _, a := range e.Record.Addresses {
+		enqueue(r.subnetsOverlapping(lease.BlockOf(a.Addr))...)
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // defaultResyncPeriod is how often the informers deliver every cached object again. A resync retries work that a
@@ -40,6 +41,8 @@ const (
 	IndexBlocksByNodeUID = "lessee"
 	// IndexEndpointsByPool indexes SpiderEndpoints by the pools that their addresses came from.
 	IndexEndpointsByPool = "pool"
+	// IndexEndpointsByBlock indexes SpiderEndpoints by the names of the IPBlocks that their pods' addresses are in.
+	IndexEndpointsByBlock = "block"
 	// IndexRequestingEndpoints has the SpiderEndpoints that await their first pod, under its own name as the key.
 	IndexRequestingEndpoints = "requesting"
 	// IndexAutomaticPoolsBySubnet indexes automatic pools by their SpiderSubnet. Pools also have the index
@@ -72,6 +75,7 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Endpoints: watch.NewDecodingInformer(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
 				IndexEndpointsByPool:       func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexEndpointsByBlock:      blocksOfEndpoint,
 				IndexRequestingEndpoints:   indexIfRequesting,
 				IndexRequestsByStatefulSet: awaitedStatefulSet,
 			}}),
@@ -150,6 +154,13 @@ func addressesOfNode(node *corev1.Node) (networks []netip.Prefix) {
 		}
 	}
 	return networks
+}
+
+func blocksOfEndpoint(e *holder.Endpoint) (names []string, _ error) {
+	for _, evidence := range e.Evidence {
+		names = append(names, lease.Name(lease.BlockOf(evidence.Addr)))
+	}
+	return names, nil
 }
 
 func indexIfRequesting(e *holder.Endpoint) ([]string, error) {
