@@ -88,6 +88,8 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 	if !p.adopted {
 		h.home[at] = simHome{addr, p.networks[ifname], home.unrecorded}
+	} else if home.addr != addr {
+		delete(h.home, at) // The new address becomes the home when it is pinned.
 	}
 }
 
