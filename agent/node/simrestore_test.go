@@ -231,14 +231,15 @@ func (h *sim) isOverriddenByClaim(at simPlace, home simHome) bool {
 	})
 }
 
-// restoreHomes drops the homes that no journal has, and those that the snapshot's requests or pods override.
+// restoreHomes drops the homes that no lessee's journal has, and those that the snapshot's requests or pods override.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
 	h.waiveHomes(homeLostInARestore, func(at simPlace, home simHome) bool {
 		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || h.isOverriddenByEarlierPod(at, home) || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+				isInUse := slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(e.Addr) })
 				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&
-					(e.State == lease.Assigned || e.State == lease.Retained)
+					(e.State == lease.Assigned || e.State == lease.Retained) && (!e.Moved || isInUse)
 			})
 		})
 	})
