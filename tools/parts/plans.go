@@ -15,12 +15,17 @@ type part struct {
 	usesCluster bool
 	// readsPages is set if the part compares pages with the product, so that a changed page voids its result.
 	readsPages bool
+	// tests has the directories whose tests the part runs, so that a changed test elsewhere leaves its result valid.
+	// A name that ends with a slash includes the directories below it, and "./" stands for all.
+	tests []string
 }
 
 func makes(name string, args ...string) part { return part{name: name, make: args} }
 
 func (p part) onCluster() part { p.usesCluster = true; return p }
 func (p part) withPages() part { p.readsPages = true; return p }
+
+func (p part) withTests(dirs ...string) part { p.tests = dirs; return p }
 
 func namesOf(parts []part) (names []string) {
 	for _, p := range parts {
@@ -77,37 +82,41 @@ func affectsLinks(file string) bool {
 // other part. The seed is where the searches begin.
 func soakParts(seed uint32) []part {
 	from := fmt.Sprint("FROM=", seed)
+	product := []string{"agent/", "cmd/", "cni/", "crds/", "internal/", "lease/"}
 	parts := []part{
-		makes("verify", "verify").withPages(),
-		makes("packages", "packages").withPages(),
-		makes("race", "race", "LONG=yes"),
-		makes("shuffle", "shuffle", "RUNS=2"),
-		makes("counts", "counts"),
+		makes("verify", "verify").withTests("./").withPages(),
+		makes("packages", "packages").withTests("./").withPages(),
+		makes("race", "race", "LONG=yes").withTests("./"),
+		makes("shuffle", "shuffle", "RUNS=2").withTests("./"),
+		makes("counts", "counts").withTests("agent/node", "cmd/holdfast-cni", "internal/controller/"),
 		makes("regression", "regression"),
-		makes("sim", "sim", "SEEDS=1000", from),
+		makes("sim", "sim", "SEEDS=1000", from).withTests("agent/node"),
 		makes("model", "model"),
-		makes("fuzz", "fuzz", "TIME=20s"),
+		makes("fuzz", "fuzz", "TIME=20s").withTests(product...),
 		makes("crash", "crash", "MINUTES=4", from),
-		makes("kernels", "kernels"),
-		makes("kernels-plugins", "kernels-plugins"),
+		makes("kernels", "kernels").withTests("e2e/kernels", "cni/ifacer"),
+		makes("kernels-plugins", "kernels-plugins").withTests("cmd/holdfast-cni", "cni/detect", "cni/ifacer"),
 	}
-	for _, share := range shares(3) {
-		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share))
-	}
-	parts = append(parts, makes("demo", "demo-test").onCluster())
 	for _, share := range shares(6) {
-		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster())
+		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share).withTests(append(product, "mutants")...))
+	}
+	parts = append(parts, makes("demo", "demo-test").onCluster().withTests("kind/test"))
+	for _, share := range shares(6) {
+		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster().withTests("e2e"))
+	}
+	neighbours := func(name, selection string) part {
+		return makes("neighbours-"+name, "neighbours", selection).onCluster().withTests("e2e/neighbours")
 	}
 	return append(parts,
-		makes("e2e-pages", "e2e", "SHARE=pages").onCluster().withPages(),
+		makes("e2e-pages", "e2e", "SHARE=pages").onCluster().withTests("e2e").withPages(),
 		makes("conformance-default", "conformance", "NETWORK=default").onCluster(),
 		makes("conformance-underlay", "conformance", "NETWORK=underlay").onCluster(),
-		makes("kind-test", "kind-test").onCluster(),
-		makes("manual", "manual").onCluster().withPages(),
-		makes("neighbours-oldest", "neighbours", "RUN=OldestKubernetes").onCluster(),
-		makes("neighbours-newest", "neighbours", "RUN=NewestKubernetes").onCluster(),
-		makes("neighbours-argocd", "neighbours", "RUN=ArgoCD").onCluster(),
-		makes("neighbours-others", "neighbours", "SKIP=OldestKubernetes|NewestKubernetes|ArgoCD").onCluster(),
+		makes("kind-test", "kind-test").onCluster().withTests("kind/test"),
+		makes("manual", "manual").onCluster().withTests("kind/test").withPages(),
+		neighbours("oldest", "RUN=OldestKubernetes"),
+		neighbours("newest", "RUN=NewestKubernetes"),
+		neighbours("argocd", "RUN=ArgoCD"),
+		neighbours("others", "SKIP=OldestKubernetes|NewestKubernetes|ArgoCD"),
 	)
 }
 

@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -45,8 +47,7 @@ func TestCIBootsAKernelOnlyIfTheChangeAffectsLinks(t *testing.T) {
 	}
 }
 
-// A target that writes results is a check.
-func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
+func recipesOfMakefile(t *testing.T) map[string]string {
 	text, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +56,12 @@ func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 	for _, rule := range regexp.MustCompile(`(?m)^([a-z0-9-]+):.*\n((?:\t.*\n)*)`).FindAllStringSubmatch(string(text), -1) {
 		recipes[rule[1]] = rule[2]
 	}
+	return recipes
+}
+
+// A target that writes results is a check.
+func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
+	recipes := recipesOfMakefile(t)
 	for _, p := range append(ciPlan(change{files: []string{"cni/ipam.go"}}).all(), soakParts(0)...) {
 		if _, ok := recipes[p.make[0]]; !ok {
 			t.Errorf("the Makefile has no target %s", p.make[0])
@@ -71,6 +78,45 @@ func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 			t.Errorf("the soak lacks make %s", target)
 		}
 	}
+}
+
+func TestPartsReadTheTestsThatTheyRun(t *testing.T) {
+	for _, p := range soakParts(0) {
+		for _, dir := range testsRunBy(t, p) {
+			if !p.reads(path.Join(dir, "some_test.go")) {
+				t.Errorf("%s runs the tests of %s, and would keep its result when they change", p.name, dir)
+			}
+		}
+	}
+}
+
+// testsRunBy returns the directories that a part's recipe, or a planted bug for it, names in a call of go test.
+func testsRunBy(t *testing.T, p part) (dirs []string) {
+	text := "go test " + strings.Join(testsOfPlantedBugs(t), " ")
+	if p.make[0] != "mutants" {
+		text = strings.ReplaceAll(recipesOfMakefile(t)[p.make[0]], "cd kind/test && ", "go test ./kind/test ")
+	}
+	for _, call := range regexp.MustCompile(`(?:go test|gotestsum|GOTESTSUM|IN_GUEST).*`).FindAllString(text, -1) {
+		for _, named := range regexp.MustCompile(` \./([a-z][a-z0-9/-]*)`).FindAllStringSubmatch(call, -1) {
+			dirs = append(dirs, named[1])
+		}
+	}
+	return dirs
+}
+
+func testsOfPlantedBugs(t *testing.T) (lines []string) {
+	patches, err := filepath.Glob("../../mutants/*.patch")
+	if err != nil || len(patches) == 0 {
+		t.Fatalf("%d planted bugs: %v", len(patches), err)
+	}
+	for _, patch := range patches {
+		text, err := os.ReadFile(patch)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines = append(lines, regexp.MustCompile(`(?m)^Tests:.*`).FindAllString(string(text), -1)...)
+	}
+	return lines
 }
 
 func TestChangeHasThePackagesOfTheLastCommitThatChangedMoreThanPages(t *testing.T) {

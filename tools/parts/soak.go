@@ -33,9 +33,9 @@ func (s standing) hasPassed() bool { return s.isThisTree && s.last.count().prove
 
 func standings(parts []part, t tree, records []record) (all []standing) {
 	for _, p := range parts {
-		s := standing{part: p}
+		s, inputs := standing{part: p}, t.inputsOf(p)
 		for _, r := range records {
-			if isThisTree := r.Inputs == t.inputsOf(p); r.Part == p.name && (isThisTree || !s.isThisTree) {
+			if isThisTree := r.Inputs == inputs; r.Part == p.name && (isThisTree || !s.isThisTree) {
 				s.last, s.isThisTree = r, isThisTree
 			}
 		}

@@ -42,20 +42,45 @@ func TestFailedPartStopsNoOtherAndIsRepeatedLast(t *testing.T) {
 	c.soaks("pages first", true)
 }
 
-func TestChangedPageVoidsOnlyThePartsThatReadPages(t *testing.T) {
+func TestChangedPageOrTestVoidsOnlyThePartsThatReadIt(t *testing.T) {
 	c := newCheckout(t)
+	c.has(makes("first", "first").withTests("lease/", "mutants"), makes("second", "second").withTests("e2e"), makes("pages", "pages").withTests("./").withPages())
 	c.soaks("first second pages", true)
 	for _, step := range []struct{ file, made string }{
 		{"docs/page.md", "pages"},
 		{"docs/pictures/new.svg", "pages"},
 		{"code.go", "first second pages"},
-		{"docs/pages_test.go", "first second pages"},
+		{"docs/pages_test.go", "pages"},
+		{"lease/claim_test.go", "first pages"},
+		{"lease/pool/pool_test.go", "first pages"},
+		{"leases/other_test.go", "pages"},
+		{"mutants/bug.patch", "first pages"},
+		{"e2e/scenario_test.go", "second pages"},
+		{"e2e/kernels/bond_test.go", "pages"},
+		{"e2e/cluster/cluster.go", "first second pages"},
+		{"e2e/testdata/change.patch", "first second pages"},
 		{"testdata/golden.md", "first second pages"},
 	} {
 		c.write(step.file, "changed")
 		c.soaks(step.made, true)
 		c.commit()
 		c.soaks("", true) // A commit changes no file.
+	}
+}
+
+func TestChangedTestHasToPassTheSameSeeds(t *testing.T) {
+	c := newCheckout(t)
+	seed := func() uint32 {
+		now, err := readTree(t.Context(), c.dir)
+		c.must(err)
+		return now.seed()
+	}
+	for file, isNew := range map[string]bool{"code_test.go": false, "docs/page.md": false, "code.go": true} {
+		before := seed()
+		c.write(file, "changed")
+		if after := seed(); (after != before) != isNew {
+			t.Errorf("a change of %s turns the seed %d into %d", file, before, after)
+		}
 	}
 }
 
