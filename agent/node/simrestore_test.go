@@ -231,18 +231,30 @@ func (h *sim) isOverriddenByClaim(at simPlace, home simHome) bool {
 	})
 }
 
-// restoreHomes drops the homes that no lessee's journal has, and those that the snapshot's requests or pods override.
+// restoreHomes drops the homes that the journals do not bear out, and those that the snapshot's requests or pods override.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
 	h.waiveHomes(homeLostInARestore, func(at simPlace, home simHome) bool {
-		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || h.isOverriddenByEarlierPod(at, home) || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
-				isInUse := slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(e.Addr) })
-				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&
-					(e.State == lease.Assigned || e.State == lease.Retained) && (!e.Moved || isInUse)
-			})
-		})
+		return h.rehomed[at.identity] || h.isOverriddenByClaim(at, home) || h.isOverriddenByEarlierPod(at, home) || !h.isBorneOutByJournals(at, home)
 	})
+}
+
+// isBorneOutByJournals reports whether a journal has a home. Unless a pod runs with it, that must be the lessee's journal,
+// and none may have another address as assigned in its place: a node cannot know that it has missed the DEL.
+func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
+	isInUse := slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(home.addr) })
+	for _, n := range h.nodes {
+		for _, e := range n.disk.Entries() {
+			switch {
+			case !e.Sticky || at != (simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()}) || e.Moved && !isInUse:
+			case e.Addr == home.addr:
+				isKept = isKept || e.State == lease.Assigned || e.State == lease.Retained
+			case e.State == lease.Assigned && !isInUse:
+				return false
+			}
+		}
+	}
+	return isKept
 }
 
 // isOverriddenByEarlierPod reports whether a pod is back from the snapshot whose node still has another address for it than
