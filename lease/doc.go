@@ -163,7 +163,8 @@
 // gets another address, the endpoint goes on naming the old one under another interface name
 // ([Park]) until the pod has started, because a later interface may ask for it. A pod that runs
 // without an address has sent no ADD for it, so its agent removes the address from the endpoint,
-// and the collector then removes the pin.
+// and the collector then removes the pin. An ADD knows the networks of other interfaces only by name. So it leaves
+// an address to the interface that has its network's name, also if that network has moved to another link.
 //
 // An endpoint keeps no address that its pod has lost. The agent of the pod removes an address that neither
 // the journal nor the block keeps for that pod. No ADD waits for this write, so a reader that sends traffic to

@@ -203,6 +203,7 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 		return slices.DeleteFunc(t.interfaces(), func(o string) bool { return t[o].name != home.network.name || t[o].link != home.network.link })
 	}
 	now := inNetwork(p.networks)
+	hasName := len(now) > 0 || slices.ContainsFunc(p.interfaces, func(o string) bool { return o != ifname && p.networks[o].name == home.network.name })
 	switch {
 	case slices.Contains(now, ifname):
 	case slices.Contains([]string{"", selection.UnnamedNetwork}, h.recordOf(p, home.addr).Network):
@@ -211,7 +212,7 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 		return "", false
 	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsDRAInterfaceName(ifname) && !dranet.IsDRAInterfaceName(now[0]):
 		ifname = now[0]
-	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
+	case hasName || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
 		return "", false
 	}
 	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress
