@@ -359,6 +359,23 @@ func TestScenarioOfRestores(t *testing.T) {
 			h.settle()
 			h.expect(h.pinAt(addr).Identity == lease.Identity{}, "the pin goes when the pod's node has the lease")
 		}},
+		"PodThatIsBoundAgainGivesUpItsAddressOnTheOtherNode": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{"net1": simStorage()})
+			h.round()
+			snapshot := h.api.Version()
+			h.runOn("b", p)
+			h.kill(p)
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			p = h.pods[p.name]
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(p.node == nil && e.PodUID == p.uid && e.Node == "b", "the endpoint names the pod on its former node")
+			h.loseNetwork(p, "net1")
+			h.forgetHome(p.name)
+			h.runOn("c", p)
+			h.settle()
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+		}},
 		"EndpointIsWrittenAgainForTheLaterPodOfItsName": {script: func(h *sim) {
 			first := h.createWeb(simTemplate{simFirst: simStorage()})
 			h.runOn("a", first)

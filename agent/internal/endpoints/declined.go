@@ -44,6 +44,6 @@ func (w *Writer) giveUpDeclinedAddresses(ctx context.Context, pod *corev1.Pod, e
 	if at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name); err != nil || at.UID != string(pod.UID) {
 		return cluster.IgnoreNotFound(err)
 	}
-	e.PodUID, e.Node, e.Addresses = string(pod.UID), w.Node.Name, kept
+	e.PodUID, e.Addresses = string(pod.UID), kept
 	return w.putEndpoint(ctx, e)
 }

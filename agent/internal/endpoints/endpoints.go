@@ -386,7 +386,10 @@ func (w *Writer) isUpToDate(is, want *lease.Endpoint) bool {
 	return !w.View.crdStoresNetworkFields() || slices.Equal(networksOf(is), networksOf(want))
 }
 
+// putEndpoint writes an endpoint in the name of this node. Even the endpoint of the same pod can name another one, if
+// the pod was bound again after a restore of etcd.
 func (w *Writer) putEndpoint(ctx context.Context, e lease.Endpoint) error {
+	e.Node = w.Node.Name
 	if _, err := w.View.PutEndpoint(ctx, e); err != nil {
 		return fmt.Errorf("write the endpoint: %w", err)
 	}

@@ -112,7 +112,7 @@ func (w *Writer) dropUnusedAddresses(ctx context.Context, pod *corev1.Pod) error
 			return err
 		}
 	}
-	e.PodUID, e.Node = string(pod.UID), w.Node.Name
+	e.PodUID = string(pod.UID)
 	e.EndsWith = cmp.Or(id.EndsWith, e.EndsWith) // An endpoint from an export has no owner yet, and the collector needs it.
 	e.Addresses = slices.DeleteFunc(slices.Clone(e.Addresses), func(a lease.EndpointAddress) bool { return slices.Contains(unused, a.Addr) })
 	return w.putEndpoint(ctx, e)
@@ -198,7 +198,7 @@ func (w *Writer) hasReleasedAddresses(pod *corev1.Pod, e *lease.Endpoint) bool {
 // written. If a pin is removed right after that check, the SpiderEndpoint has no effect, and is
 // garbage-collected too.
 func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespace, name string) error {
-	next := lease.Endpoint{Namespace: namespace, Pod: name, Node: w.Node.Name, Sticky: true}
+	next := lease.Endpoint{Namespace: namespace, Pod: name, Sticky: true}
 	retained := w.entriesOfRetainedAddresses(namespace, name)
 	if len(retained) == 0 {
 		retained = w.entriesKnownOnlyByPins(namespace, name)

@@ -44,7 +44,7 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 	slices.SortStableFunc(entries, compareByUse)
 	next, latest := old, &entries[len(entries)-1]
 	next.Namespace, next.Pod = name.Namespace, name.Name
-	next.PodUID, next.Node, next.Sticky = latest.Owner.PodUID, w.Node.Name, true
+	next.PodUID, next.Sticky = latest.Owner.PodUID, true
 	if end := latest.EndsWith; end != (lease.Reference{}) {
 		next.EndsWith = end
 	}
