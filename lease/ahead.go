@@ -152,12 +152,13 @@ func (r *Request) asksFor(addr netip.Addr) bool {
 	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
 }
 
-// hasAddrsAwaitingAdd reports whether addresses were pinned to id in advance, and no ADD has asked for them yet.
+// hasAddrsAwaitingAdd reports whether addresses were pinned to id in advance, and no ADD has asked for them yet,
+// here or on another node.
 func (l *Lessee) hasAddrsAwaitingAdd(id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.isUnrequested() && e.Identity() == id {
+		if e.isUnrequested() && e.Identity() == id && !l.hasLeaseMoved(&e) {
 			return true
 		}
 	}

@@ -66,6 +66,25 @@ func TestFirstAddressThatWasPlacedAheadCostsTheAddNothing(t *testing.T) {
 	})
 }
 
+func TestPlacedAddressIsResumedOnlyAfterAnAddOnAnyNode(t *testing.T) {
+	for _, wasUsed := range []bool{false, true} {
+		history(t, func(w *world) {
+			a, b, v4 := w.node("a"), w.node("b"), pool("v4", 16, "10.0.0.0-10.0.0.15")
+			first := w.member("web-0", a)
+			placed := a.place(first, v4)
+			a.GiveUp(first.uid)
+			if wasUsed {
+				b.del(b.add(w.member("web-0", b), v4))
+				a.watch(0)
+			}
+			got, err := a.Resume(w.Context(), w.member("web-0", a).request("sandbox"))
+			if err != nil || (len(got) == 1 && got[0].Addr == placed) != wasUsed {
+				t.Errorf("%s was used: %t, and the pod without pools gets %v, %v", placed, wasUsed, got, err)
+			}
+		})
+	}
+}
+
 func TestAddressThatNoAddAsksForIsGivenUp(t *testing.T) {
 	for claim, end := range map[string]func(n *node, p pod){
 		"the pod will not ask":          func(n *node, p pod) { n.GiveUp(p.uid) },
