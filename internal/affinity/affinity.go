@@ -118,6 +118,8 @@ type podInterface struct {
 	// input has no node.
 	input   selection.Input
 	network Network
+	// isAnnotated is set if the pod's annotations show that this interface is meant to use pools.
+	isAnnotated bool
 	// selected is the zero value if no pool can be used, whatever the node is.
 	selected selection.SelectedPools
 	kept     []keptAddress
@@ -150,17 +152,19 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 			candidates++
 		}
 	}
+	annotated, isOnlyUserOfPools := pod.InterfacesWithAnnotatedPools(), namesPools(pod.Object) && candidates == 1
+	for _, i := range all {
+		hasStaticAddress := slices.ContainsFunc(i.selected.Chosen, func(s selection.StaticAddress) bool { return s.Binding })
+		i.isAnnotated = isOnlyUserOfPools || hasStaticAddress || slices.Contains(annotated, i.input.Interface)
+	}
 	distributeKeptAddresses(in.keptAddresses(pod), all)
-	annotated := pod.InterfacesWithAnnotatedPools()
 	return slices.DeleteFunc(all, func(i *podInterface) bool {
 		if i.network.IPAM != "" {
 			return i.network.usesOtherIPAM()
 		}
 		// The network's configuration is a file on the nodes, or does not exist yet. The interface counts if
 		// the pod's annotations or its endpoint show that it is meant to use pools.
-		isOnlyUserOfPools := namesPools(pod.Object) && candidates == 1
-		hasStaticAddress := slices.ContainsFunc(i.selected.Chosen, func(s selection.StaticAddress) bool { return s.Binding })
-		return !isOnlyUserOfPools && !hasStaticAddress && !slices.Contains(annotated, i.input.Interface) && len(i.kept) == 0
+		return !i.isAnnotated && len(i.kept) == 0
 	})
 }
 

@@ -84,7 +84,7 @@ func (i *podInterface) rateKeptAddress(k keptAddress) lease.Match {
 		return match
 	}
 	// The interface is in the nodes' default network, which may have another IPAM.
-	isMeantForPools := i.asHeir().NamesPoolOf(k.KeptAddress) || namesPools(i.input.Pod)
+	isMeantForPools := i.isAnnotated || i.asHeir().NamesPoolOf(k.KeptAddress)
 	if k.Interface != i.input.Interface || !isMeantForPools {
 		return lease.NoMatch
 	}
