@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -242,4 +244,48 @@ func (h *sim) takeBack(n *simNode) {
 	if n.agent != nil && n.agent.started {
 		h.alone(n, "take back", func(ctx context.Context, a *Agent) error { return a.reclaimAfterFailedMigration(ctx) }, nil)
 	}
+}
+
+// The pin of an exported address does not know all its bearers, so only the machine's endpoint can give it up.
+func TestScenarioOfMachineWithoutItsExportedAddress(t *testing.T) {
+	then := func(next func(h *sim, m *simMachine)) simScenario {
+		return simScenario{plays: simFeatures{machines: true}, script: func(h *sim) {
+			m, addr := h.machine("vm0"), h.addressIn(simNet())
+			h.export(simNamespace, m.name, identity.KindMachine, "net1", simNet(), addr)
+			h.round()
+			h.startMachine(m)
+			h.runOn("a", h.livePods(m)...)
+			h.expect(h.livePods(m)[0].uses(addr), "the machine gets its exported address")
+			h.crashController(h.controllers[0])
+			m.template = simTemplate{}
+			h.restartMachineOn("c", m)
+			next(h, m)
+			h.pause(time.Minute)
+			h.expect(len(h.pinsOf(simNamespace, m.name)) == 0, "the address is released")
+		}}
+	}
+	restartOn := func(node string) simScenario {
+		return then(func(h *sim, m *simMachine) {
+			h.restartMachineOn(node, m)
+			h.startController(h.controllers[0])
+		})
+	}
+	playScenarios(t, map[string]simScenario{
+		"ItRestartsBeforeTheCollectorLooks": restartOn("b"),
+		"ItReturnsToTheLessee":              restartOn("a"),
+		"TheCollectorLooksDuringAMigration": then(func(h *sim, m *simMachine) {
+			source := h.livePods(m)[0]
+			h.migrate(m)
+			h.runOn("b", h.livePods(m)[1])
+			h.startController(h.controllers[0])
+			h.pause(time.Minute)
+			h.deletePod(source)
+		}),
+	})
+}
+
+func (h *sim) restartMachineOn(node string, m *simMachine) {
+	h.deletePod(h.livePods(m)[0])
+	h.startMachine(m)
+	h.runOn(node, h.livePods(m)...)
 }

@@ -59,8 +59,8 @@ func Decide(pin lease.Pin, lessee string, f Facts) Verdict {
 		return UntilPodEnds
 	case lessee == "" || f.isOutOfReach(lessee):
 		return Released
-	case f.isEndpointOfPod():
-		return UntilPodEnds // The pod's start gives the address up, and may change no other object.
+	case f.Endpoint != nil:
+		return UntilPodEnds // The start or end of a pod releases the address, and may change no other object.
 	}
 	return Wanted
 }

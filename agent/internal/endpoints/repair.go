@@ -53,8 +53,10 @@ func (w *Writer) EnqueueOutdated() {
 func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 	id := w.Identities.IdentityOf(pod)
 	e, ok := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: id.Name})
-	if ok && len(entries) == 0 && len(w.unusedAddresses(pod, &e)) > 0 {
-		return true
+	if ok && len(entries) == 0 {
+		if _, isOutdated := w.unusedAddresses(pod, &e); isOutdated {
+			return true
+		}
 	}
 	mayHaveLeft := len(entries) == 0 || entries[0].Moved || !cluster.WouldRecreateSandbox(pod)
 	if id.IsVirtualMachine() && mayHaveLeft {
@@ -100,8 +102,8 @@ func (w *Writer) dropUnusedAddresses(ctx context.Context, pod *corev1.Pod) error
 	}
 	id := w.Identities.IdentityOf(pod)
 	e, err := w.View.Endpoint(ctx, pod.Namespace, id.Name)
-	unused := w.unusedAddresses(pod, &e)
-	if err != nil || len(unused) == 0 {
+	unused, isOutdated := w.unusedAddresses(pod, &e)
+	if err != nil || !isOutdated {
 		return cluster.IgnoreNotFound(err)
 	}
 	if at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name); err != nil || at.UID != string(pod.UID) {
@@ -122,10 +124,13 @@ func (w *Writer) dropUnusedAddresses(ctx context.Context, pod *corev1.Pod) error
 // journal must have no assigned address for the pod. If the SpiderEndpoint was written for this very pod, its
 // addresses count as used: they came from an earlier Node object or another IPAM. The exception is an address
 // that this node retains, because it was prepared for a CNI ADD that never came.
-func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
+//
+// The endpoint is outdated if there are such addresses, or if an earlier pod has given all of them up. The collector
+// releases them only once the endpoint names the present pod.
+func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr, isOutdated bool) {
 	if !e.Sticky || pod.Status.PodIP == "" || !cluster.WouldRecreateSandbox(pod) || !w.Identities.MayInheritAddresses(pod) ||
 		identity.IsMachineEndpoint(e) != w.Identities.IdentityOf(pod).IsVirtualMachine() {
-		return nil
+		return nil, false
 	}
 	start, retained := w.cniAddProgressOf(pod, nil), w.entriesOfRetainedAddresses(e.Namespace, e.Pod)
 	for _, a := range e.Addresses {
@@ -138,15 +143,16 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 			addrs = append(addrs, a.Addr)
 		}
 	}
-	// The loop adds addresses that this node retains but that an earlier pod had already stopped using. The
-	// garbage collector releases them only once the SpiderEndpoint names the current pod.
+	// The loop adds addresses that this node retains but that an earlier pod had already stopped using.
 	for _, r := range retained {
 		ofEarlierPods := !r.BelongsToVirtualMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.RuntimePodUID(pod)
 		if a := toEndpointAddress(&r); ofEarlierPods && !e.Has(r.Addr) && start.podNoLongerNeedsAddress(&a) {
 			addrs = append(addrs, r.Addr)
 		}
 	}
-	return addrs
+	isEmptiedByEarlierPod := len(e.Addresses) == 0 && e.PodUID != string(pod.UID)
+	isBetweenSandboxes := slices.ContainsFunc(retained, func(r lease.Entry) bool { return r.Owner.PodUID == identity.RuntimePodUID(pod) })
+	return addrs, len(addrs) > 0 || isEmptiedByEarlierPod && !isBetweenSandboxes && !w.podHasUnrecordedAddress(pod)
 }
 
 // deleteEndpointOfFinishedPod deletes the SpiderEndpoint of a finished pod whose addresses were released. A
