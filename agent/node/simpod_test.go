@@ -53,6 +53,8 @@ type simPod struct {
 	nics map[string][]netip.Addr
 	// stranded is set if it lacks networks of its template ([sim.strand]), and rehomed if the identity has had others.
 	stranded, withoutMultus, rehomed bool
+	// requiresItsAddress is set if it would rather wait than lose its address in a rack. An adoption does not change that.
+	requiresItsAddress bool
 	// named is set if it names the pools of its first interface itself, as its
 	// network would. Then its node prepares for it.
 	named bool
@@ -192,7 +194,7 @@ func (h *sim) create(p *simPod) {
 		key, text := p.choosing()
 		pod.Annotations[key] = text
 	}
-	if h.requiresItsAddress(p) {
+	if p.requiresItsAddress = h.plays.racks && p.set != nil && p.set.name == "web"; p.requiresItsAddress {
 		pod.Annotations[affinity.ModeAnnotation] = "required"
 	}
 	misses := h.faults[simWebhookMissed]

@@ -40,11 +40,6 @@ func (h *sim) foundRacks() {
 	}
 }
 
-// requiresItsAddress reports whether a pod would rather wait than lose its address in a rack.
-func (h *sim) requiresItsAddress(p *simPod) bool {
-	return h.plays.racks && p.set != nil && p.set.name == "web"
-}
-
 // suits reports whether a node has what the affinity of a pod requires.
 func (h *sim) suits(n *simNode, p *simPod) bool {
 	matches, err := nodeaffinity.GetRequiredNodeAffinity(h.objectOf(p)).Match(n.object(h))
@@ -67,7 +62,7 @@ func (h *sim) leaveRack(p *simPod) {
 		switch {
 		case at.identity != p.identity() || rack == "" || h.isOpenToNode(rack, p.node):
 			return false
-		case h.allows(homeOnOtherNodes, !h.requiresItsAddress(p) || p.networks[at.ifname] != simRacks() || home.unrecorded != ""):
+		case h.allows(homeOnOtherNodes, !p.requiresItsAddress || p.networks[at.ifname] != simRacks() || home.unrecorded != ""):
 		case h.allows(podRenumbered, h.mayLeaveHome(p, home.addr)) || h.mayLose(p):
 		case !p.isPlaced:
 			return false // The agent has to refuse the pod.
