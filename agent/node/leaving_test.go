@@ -25,9 +25,7 @@ func TestEndpointOfAPodThatIsBeingDeletedGoesWithItsDel(t *testing.T) {
 		}
 		return ""
 	})
-	if err := l.endpoints.Write(t.Context(), "default/leaving"); err != nil {
-		t.Fatal(err)
-	}
+	l.writeEndpoint(t, "leaving")
 	l.hasEndpoint(t, pod, addr)
 	l.stop(t, pod)
 	l.clock.pass(100 * time.Millisecond) // The agent waits a moment for further pods that leave.

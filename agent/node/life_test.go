@@ -69,6 +69,20 @@ func (s *realServer) begin(t *testing.T, node string, disk *leasetest.Disk) *lif
 	return l
 }
 
+// writeEndpoint returns when the agent has written an endpoint. Its own worker may write the same one meanwhile.
+func (l *life) writeEndpoint(t *testing.T, name string) {
+	t.Helper()
+	within(t, func() string {
+		switch err := l.endpoints.Write(t.Context(), "default/"+name); {
+		case errors.Is(err, lease.ErrConflict):
+			return err.Error()
+		case err != nil:
+			t.Fatal(err)
+		}
+		return ""
+	})
+}
+
 // bear creates a pod on the agent's node: one of the StatefulSet of the
 // name's first part, or of nothing, with forty seconds to end in.
 func (l *life) bear(t *testing.T, name string, sticky bool) *corev1.Pod {
@@ -424,9 +438,7 @@ func TestEndpointWhoseUpdateHadNoAnswerIsWrittenAgain(t *testing.T) {
 				t.Fatal("an update is answered after its time")
 			}
 		}
-		if err := l.endpoints.Write(t.Context(), "default/"+pod.Name); err != nil {
-			t.Fatal(err)
-		}
+		l.writeEndpoint(t, pod.Name)
 		is, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
 		if err != nil || (is.Version != was.Version) != lost {
 			t.Errorf("an update without an answer, %t: the endpoint had version %s and has %s, %v", lost, was.Version, is.Version, err)
@@ -485,9 +497,7 @@ func TestEndpointWithoutItsPinIsNotWrittenAnew(t *testing.T) {
 	if l.state(addr) != lease.Retained {
 		t.Fatalf("the journal says %q: nothing tempts the agent", l.state(addr))
 	}
-	if err := l.endpoints.Write(t.Context(), "default/unpinned-1"); err != nil {
-		t.Fatal(err)
-	}
+	l.writeEndpoint(t, "unpinned-1")
 	l.hasNoEndpoint(t, "unpinned-1")
 }
 
@@ -524,9 +534,7 @@ func TestEndpointOfAFinishedStatefulSetPodStays(t *testing.T) {
 	addr := l.give(t, pod, "10.25.0.1-10.25.0.9")
 	l.stop(t, pod)
 	l.status(t, pod, corev1.PodFailed)
-	if err := l.endpoints.Write(t.Context(), "default/evicts-0"); err != nil {
-		t.Fatal(err)
-	}
+	l.writeEndpoint(t, "evicts-0")
 	l.hasEndpoint(t, pod, addr)
 	l.keepsPin(t, addr)
 }
@@ -568,9 +576,7 @@ func TestPodOfAnEarlierNodeOfTheNameGetsAnEndpoint(t *testing.T) {
 	l.endpoints.EnqueueOutdated()
 	l.hasEndpoint(t, pod, addr)
 	// Its address is in the pool, and no node leases it. Its annotation names the other pod's address.
-	if err := l.endpoints.Write(t.Context(), "default/stranger"); err != nil {
-		t.Fatal(err)
-	}
+	l.writeEndpoint(t, "stranger")
 	l.hasNoEndpoint(t, "stranger")
 }
 

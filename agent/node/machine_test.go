@@ -193,9 +193,7 @@ func machineLives(t *testing.T, s *realServer) {
 	if got := to.give(t, target, ranges); got != addr {
 		t.Errorf("it had %s and has %s where it moves to", addr, got)
 	}
-	if err := from.endpoints.Write(t.Context(), "default/"+source.Name); err != nil {
-		t.Fatal(err)
-	}
+	from.writeEndpoint(t, source.Name)
 	to.hasEndpoint(t, target, addr) // the earlier pod's agent leaves it alone
 	from.stop(t, source)
 	from.status(t, source, corev1.PodSucceeded)

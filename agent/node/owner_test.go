@@ -35,9 +35,7 @@ func TestEndpointThatEndedWithItsOwnerIsNotWrittenAnew(t *testing.T) {
 	if l.state(addr) != lease.Retained {
 		t.Fatalf("the journal says %q: nothing tempts the agent", l.state(addr))
 	}
-	if err := l.endpoints.Write(t.Context(), "default/"+pod.Name); err != nil {
-		t.Fatal(err)
-	}
+	l.writeEndpoint(t, pod.Name)
 	l.hasNoEndpoint(t, pod.Name)
 }
 
