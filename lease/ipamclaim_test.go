@@ -68,3 +68,19 @@ func TestRunningMachineGetsItsPinBackFromItsIPAMClaim(t *testing.T) {
 		a.wantReaffirm(false)
 	})
 }
+
+// The controller creates a deleted block again for the IPAMClaim, before the agent has noticed the deletion.
+func TestRunningMachineGetsLeaseAndPinBackInOneRepair(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		s := a.add(w.launch("vm", "launcher-1", a), pool("p", 0, "10.0.0.1-10.0.0.9"))
+		a.loseBlock(s.addrs[0], func(b *lease.Block) {
+			b.Hold(s.addrs[0], lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: namespace, Name: "vm.lan"}.Identity())
+		})
+		a.wantReaffirm(true)
+		w.wantLeasedTo(s.addrs[0], "a")
+		w.wantPinnedTo(s.addrs[0], s.identity())
+		w.wantBearers(s.addrs[0], false, s)
+		w.costs(func() { a.wantReaffirm(false) })
+	})
+}

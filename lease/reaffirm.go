@@ -43,15 +43,29 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	return pin.Identity == e.Identity() && !pin.needsRecordOfPod(e.podAsBearer())
 }
 
-// repairBlock makes a block agree with one journal entry. The update is not batched with other changes,
-// because it may fail them all: the admission policies of an earlier release reject a change of the interface
-// in a pin.
+// repairBlock makes a block agree with one journal entry. That can take two updates, because a node may change
+// a pin only if it has leased the address before.
 func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err error) {
 	done, err := l.lockPins(ctx, e.Identity())
 	if err != nil {
 		return false, err
 	}
 	defer done()
+	if changed, err = l.updateTowardsEntry(ctx, e); !changed || err != nil {
+		return changed, err
+	}
+	l.mu.Lock()
+	matches := l.blockMatchesEntry(e)
+	l.mu.Unlock()
+	if !matches {
+		_, err = l.updateTowardsEntry(ctx, e)
+	}
+	return true, err
+}
+
+// updateTowardsEntry makes one update of a repair. It is not batched with other changes, because it may fail them
+// all: the admission policies of an earlier release reject a change of the interface in a pin.
+func (l *Lessee) updateTowardsEntry(ctx context.Context, e *Entry) (changed bool, err error) {
 	b, err := l.readBlock(ctx, BlockOf(e.Addr))
 	if err != nil {
 		return false, err
