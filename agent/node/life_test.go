@@ -424,27 +424,30 @@ func TestEndpointWhoseUpdateHadNoAnswerIsWrittenAgain(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "unanswered")
 	l := s.begin(t, "unanswered", leasetest.NewDisk(nil))
-	pod := l.bear(t, "unanswered", false)
-	addr := l.give(t, pod, "10.19.0.1-10.19.0.9")
-	for _, lost := range []bool{false, true, false} {
-		was, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if lost {
-			late, cancel := context.WithCancel(t.Context())
-			cancel()
-			if _, err := l.endpointView.PutEndpoint(late, was); err == nil {
-				t.Fatal("an update is answered after its time")
+	// Only the endpoint of a stateless pod is also rewritten by the search for lost addresses.
+	for _, pod := range []*corev1.Pod{l.bear(t, "unanswered", false), l.bear(t, "unanswered-0", true)} {
+		addr := l.give(t, pod, "10.19.0.1-10.19.0.9")
+		l.writeEndpoint(t, pod.Name) // The ADD of a StatefulSet's pod leaves the rest of the endpoint to the worker.
+		for _, lost := range []bool{false, true, false} {
+			was, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if lost {
+				late, cancel := context.WithCancel(t.Context())
+				cancel()
+				if _, err := l.endpointView.PutEndpoint(late, was); err == nil {
+					t.Fatal("an update is answered after its time")
+				}
+			}
+			l.writeEndpoint(t, pod.Name)
+			is, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
+			if err != nil || (is.Version != was.Version) != lost {
+				t.Errorf("%s, an update without an answer, %t: the endpoint had version %s and has %s, %v", pod.Name, lost, was.Version, is.Version, err)
 			}
 		}
-		l.writeEndpoint(t, pod.Name)
-		is, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
-		if err != nil || (is.Version != was.Version) != lost {
-			t.Errorf("an update without an answer, %t: the endpoint had version %s and has %s, %v", lost, was.Version, is.Version, err)
-		}
+		l.hasEndpoint(t, pod, addr)
 	}
-	l.hasEndpoint(t, pod, addr)
 }
 
 func TestEndpointDeletedByHandWhileItsAgentIsAwayLosesNothing(t *testing.T) {
