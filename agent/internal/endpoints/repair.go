@@ -133,9 +133,10 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 		return nil, false
 	}
 	start, retained := w.cniAddProgressOf(pod, nil), w.entriesOfRetainedAddresses(e.Namespace, e.Pod)
+	isOfThisPod := func(r lease.Entry) bool { return r.Owner.PodUID == identity.RuntimePodUID(pod) }
 	for _, a := range e.Addresses {
 		i := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr })
-		if i >= 0 && retained[i].Owner.PodUID == identity.RuntimePodUID(pod) {
+		if i >= 0 && isOfThisPod(retained[i]) {
 			continue // The pod is between two sandboxes.
 		}
 		mayBeUnused := e.PodUID != string(pod.UID) || i >= 0
@@ -145,13 +146,13 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 	}
 	// The loop adds addresses that this node retains but that an earlier pod had already stopped using.
 	for _, r := range retained {
-		ofEarlierPods := !r.BelongsToVirtualMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.RuntimePodUID(pod)
+		ofEarlierPods := !r.BelongsToVirtualMachine() && e.PodUID != string(pod.UID) && !isOfThisPod(r)
 		if a := toEndpointAddress(&r); ofEarlierPods && !e.Has(r.Addr) && start.podNoLongerNeedsAddress(&a) {
 			addrs = append(addrs, r.Addr)
 		}
 	}
 	isEmptiedByEarlierPod := len(e.Addresses) == 0 && e.PodUID != string(pod.UID)
-	isBetweenSandboxes := slices.ContainsFunc(retained, func(r lease.Entry) bool { return r.Owner.PodUID == identity.RuntimePodUID(pod) })
+	isBetweenSandboxes := slices.ContainsFunc(retained, isOfThisPod)
 	return addrs, len(addrs) > 0 || isEmptiedByEarlierPod && !isBetweenSandboxes && !w.podHasUnrecordedAddress(pod)
 }
 
