@@ -122,6 +122,11 @@ func (h *sim) giveUpAwaited() {
 			h.forgetHome(e.Pod)
 			h.forgetPromises(e.Pod)
 			h.forgetRequests(e.Pod)
+			for _, p := range h.podsNamed(e.Pod) {
+				if p.namespace == e.Namespace && p.sandbox != nil {
+					h.untold[e.Pod] = p.uid // Its ADD may have read the endpoint, which is then that of a pod.
+				}
+			}
 		}
 	}
 }
