@@ -135,10 +135,10 @@ func (h *sim) writeClaims(n *simNode) {
 
 // noteClaimed notes the addresses that are a claim's for certain: they are pinned to it, and no node leases them.
 func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
+	h.forgetObsoleteClaims()
 	for _, m := range h.machines {
 		claim := h.claim(m)
 		if claim == nil {
-			maps.DeleteFunc(h.claimed, func(_ netip.Addr, of *simMachine) bool { return of == m && m.moved })
 			continue
 		}
 		for _, addr := range claim.Status.Addresses() {
@@ -152,9 +152,15 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 	}
 }
 
+// forgetObsoleteClaims drops the addresses of the claims that were deleted after their machines had left the network.
+func (h *sim) forgetObsoleteClaims() {
+	maps.DeleteFunc(h.claimed, func(_ netip.Addr, m *simMachine) bool { return m.moved && h.claim(m) == nil })
+}
+
 // checkClaimed fails if a pod gets the address of another machine's claim. After a refused update, an ADD
 // removes the claim's pin before it sets the machine's. If a fault ends it there, only the controller sets the pin again.
 func (h *sim) checkClaimed(p *simPod, addr netip.Addr) {
+	h.forgetObsoleteClaims() // The controller may have deleted one within this step.
 	if m := h.claimed[addr]; m != nil && m != p.machine && !h.allows(claimBrieflyUnpinned, h.rate > 0) {
 		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, m.claim)
 	}
