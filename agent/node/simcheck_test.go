@@ -227,6 +227,7 @@ func (h *sim) check() {
 	h.settleAdopted(blocks)
 	h.settleHomes()
 	h.noteRewrittenEndpoints()
+	h.noteRecords()
 	h.forgetTakenRequests()
 	h.leaveParts()
 	h.checkKept(blocks)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -253,6 +254,21 @@ func (h *sim) strand(p *simPod) {
 	}
 }
 
+// simRecorded is an address in the endpoint of an identity.
+type simRecorded struct {
+	namespace, identity string
+	addr                netip.Addr
+}
+
+// noteRecords notes what the endpoints say of their addresses. A journal keeps its copy when the endpoint drops one.
+func (h *sim) noteRecords() {
+	for _, e := range h.storedEndpoints() {
+		for _, a := range e.Addresses {
+			h.lastRecords[simRecorded{e.Namespace, e.Pod, a.Addr}] = a.Detail
+		}
+	}
+}
+
 // checkNetwork fails if an interface is answered with an address that does not work in its network. A record that
 // was rebuilt from a pod's status, or is from another IPAM, does not have the network. One that was placed ahead of
 // an ADD lacks the link, until the endpoint is written again.
@@ -262,7 +278,8 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() && !dranet.IsDRAInterfaceName(ifname) {
 		h.fail("the plugin rejects the answer for %s of %s: %v", ifname, p.name, err)
 	}
-	if was := h.recordOf(p, addr); !works && was.Network == n.name && was.Link == "" {
+	h.noteRecords()
+	if was, _ := cluster.DecodeAddressConfig(h.lastRecords[simRecorded{p.namespace, p.identity(), addr}]); !works && was.Network == n.name && was.Link == "" {
 		h.linkless[addr] = p.identity()
 	}
 	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity() || h.lostRecords()+h.faults["StatefulSet pod taken over"] > 0) {

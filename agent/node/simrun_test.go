@@ -147,6 +147,8 @@ type sim struct {
 	ranges ipamkeys.Ranges
 	// linkless has the identity that was answered with an address by a record without a link.
 	linkless map[netip.Addr]string
+	// lastRecords has what an endpoint has said last of each of its addresses.
+	lastRecords map[simRecorded][]byte
 	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
@@ -207,7 +209,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		config: daemon.DefaultConfig(),
 		pods:   map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
 		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
-		blocks: map[string]lease.Block{}, every: map[string]*simPod{},
+		blocks: map[string]lease.Block{}, every: map[string]*simPod{}, lastRecords: map[simRecorded][]byte{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
