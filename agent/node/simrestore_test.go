@@ -239,17 +239,19 @@ func (h *sim) restoreHomes() {
 	})
 }
 
-// isBorneOutByJournals reports whether a journal has a home. Unless a pod runs with it, that must be the lessee's journal,
-// and none may have another address as assigned in its place: a node cannot know that it has missed the DEL.
+// isBorneOutByJournals reports whether a journal has a home. Unless a pod runs with it, that must be the lessee's journal.
+// Unless that pod survives the restore, none may have another address as assigned in its place: a node cannot know that
+// it has missed the DEL.
 func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 	isInUse := slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(home.addr) })
+	staysInUse := slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool { return p.uses(home.addr) })
 	for _, n := range h.nodes {
 		for _, e := range n.disk.Entries() {
 			switch {
 			case !e.Sticky || at != (simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()}) || e.Moved && !isInUse:
 			case e.Addr == home.addr:
 				isKept = isKept || e.State == lease.Assigned || e.State == lease.Retained
-			case e.State == lease.Assigned && !isInUse:
+			case e.State == lease.Assigned && !staysInUse:
 				return false
 			}
 		}
@@ -339,7 +341,45 @@ func (h *sim) recover() {
 }
 
 func TestScenarioOfRestores(t *testing.T) {
+	// Agents replay their journals in the order of their names, and the last one writes the endpoint.
+	missedDel := func(missedOn, runsOn string) simScenario {
+		return simScenario{script: func(h *sim) {
+			first := h.createWeb(inNet(false))
+			h.runOn(missedOn, first)
+			earlier := first.addresses()[0]
+			h.scale(h.sets[0], 0, 0)
+			h.leave(first)
+			h.kill(first)
+			missed := h.dels
+			h.dels = nil
+			h.gone(first)
+			h.pause(simControllerDelay) // In a round, the agent would find the leak.
+			h.expect(h.pinAt(earlier).Identity == lease.Identity{}, "the earlier address is given up")
+			h.scale(h.sets[0], 0, 1)
+			h.control()
+			p := h.pods["web-0"]
+			h.bind(p, h.nodeNamed(runsOn))
+			for h.due(p) || p.adding != nil {
+				h.lookAfter(p)
+				h.drain()
+			}
+			h.allOf(p.node)
+			addr, snapshot := p.addresses()[0], h.api.Version()
+			h.pause(time.Minute)
+			entries := first.node.agent.lessee.OfPod(first.uid)
+			h.expect(addr != earlier && len(entries) == 1 && entries[0].State == lease.Assigned, "two journals have an address as assigned")
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			h.round()
+			next := h.deletePod(p)
+			h.runOn("c", next)
+			h.expect(next.uses(addr), "the next pod has the address of the pod that ran")
+			h.dels = append(h.dels, missed...)
+		}}
+	}
 	playScenarios(t, map[string]simScenario{
+		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedFirst": missedDel("a", "b"),
+		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedLast":  missedDel("b", "a"),
 		"AddressOfANodeThatWasRemovedAfterTheSnapshotStaysWithItsNextPod": {script: func(h *sim) {
 			first := h.createPod(simNamespace, "first", simTemplate{simFirst: simStorage()})
 			h.runOn("a", first)
