@@ -114,6 +114,24 @@ func TestEndpointGoesOnNamingAnAddressThatAnEarlierInterfaceHasGot(t *testing.T)
 	})
 }
 
+// The endpoint would record both with the network of the first.
+func TestAddressThatTheEndpointLacksDoesNotJoinAnOlderOneOnItsInterface(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		web := w.member("web-0", a)
+		first := a.addIn(web, "eth0", pool("red", 0, "10.0.0.1-10.0.0.9"))
+		older := w.cluster.Endpoints()[0]
+		older.Addresses = []lease.EndpointAddress{{Interface: "eth0", Addr: addr("fd00::1")}}
+		if _, err := w.cluster.PutEndpoint(w.Context(), older); err != nil {
+			t.Fatal(err)
+		}
+		a.addIn(web, "net1", pool("blue", 0, "10.1.0.1-10.1.0.9"))
+		if e := w.cluster.Endpoints()[0]; !e.Has(first) || len(e.Of("eth0")) != 1 {
+			t.Errorf("eth0 has %s, and the endpoint names %v", first, e.Addresses)
+		}
+	})
+}
+
 func TestEndpointFromAnotherNodeGoesBeforeTheJournal(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

@@ -290,7 +290,12 @@ func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, 
 	}
 	slices.SortFunc(missing, compareByAddr)
 	for _, e := range missing {
-		if a := (EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}); slices.ContainsFunc(list, a.SamePlace) {
+		a := EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
+		// An interface has one network, and only the addresses of one ADD are known to share it.
+		isInTheWay := func(b EndpointAddress) bool {
+			return a.SamePlace(b) || a.Interface == b.Interface && l.entries[b.Addr].Owner != e.Owner
+		}
+		if slices.ContainsFunc(list, isInTheWay) {
 			list = Park(list, a)
 		} else {
 			list = append(list, a)

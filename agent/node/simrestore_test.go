@@ -436,6 +436,23 @@ func TestScenarioOfRestores(t *testing.T) {
 			e, _ := h.storedEndpoint(simNamespace, "web-0")
 			h.expect(e.PodUID == next.uid && e.Has(next.addresses()[0]), "the endpoint has the address of the next pod: %+v", e)
 		}},
+		"ReplayRecordsEachAddressWithItsOwnNetwork": {script: func(h *sim) {
+			h.scale(h.createWeb(inNet(false)).set, 0, 2)
+			h.runOn("c", h.pods["web-0"])
+			h.control()
+			p := h.pods["web-1"] // It asks for both IP versions.
+			h.runOn("a", p)
+			six := p.addresses()[1]
+			p.set.template = simTemplate{simFirst: simStorage()}
+			p = h.deletePod(p)
+			snapshot := h.api.Version()
+			h.runOn("b", p)
+			four := p.addresses()[0]
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			h.expect(h.recordOf(p, four).Network == simStorage().name, "%s is recorded with its network", four)
+			h.expect(h.recordOf(p, six).Network == simNet().name, "%s is recorded with its network", six)
+		}},
 		"ReplayRecordsNoRequestThatWasNotGranted": {script: func(h *sim) {
 			outside := netip.MustParseAddr("10.0.200.1")
 			h.export(simNamespace, "web-0", "StatefulSet", "net1", simNet(), outside)

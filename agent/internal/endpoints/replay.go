@@ -48,12 +48,8 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 	if end := latest.EndsWith; end != (lease.Reference{}) {
 		next.EndsWith = end
 	}
-	next.Addresses = slices.Clone(old.Addresses)
 	for _, e := range entries {
-		next.Addresses = slices.DeleteFunc(next.Addresses, func(a lease.EndpointAddress) bool {
-			return a.Addr == e.Addr || a.SamePlace(toEndpointAddress(&e))
-		})
-		next.Addresses = append(next.Addresses, toEndpointAddress(&e))
+		next.Addresses = withAddress(next.Addresses, toEndpointAddress(&e))
 	}
 	if slices.Equal(sortedInterfaceAddresses(&old), sortedInterfaceAddresses(&next)) && old.Sticky && old.EndsWith == next.EndsWith {
 		return nil
@@ -62,6 +58,26 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 		next.OwnerKind, next.OwnerName = workloadKindAndName(latest)
 	}
 	return w.putEndpoint(ctx, next)
+}
+
+// withAddress returns a copy of a list in which an address has its place. An address of the other IP family that the
+// interface had in another network is parked, because the next pod may be in that network.
+func withAddress(list []lease.EndpointAddress, own lease.EndpointAddress) []lease.EndpointAddress {
+	var next, displaced []lease.EndpointAddress
+	for _, a := range list {
+		switch {
+		case a.Addr == own.Addr || a.SamePlace(own):
+		case isAddressDisplaced([]lease.EndpointAddress{own}, &a):
+			displaced = append(displaced, a)
+		default:
+			next = append(next, a)
+		}
+	}
+	next = append(next, own)
+	for _, a := range displaced {
+		next = lease.Park(next, a)
+	}
+	return next
 }
 
 // compareByUse puts retained addresses before assigned ones, and each by their time. The journal may still have an
