@@ -118,7 +118,10 @@ func TestOtherUsersAreRefused(t *testing.T) {
 	}
 	c := newContainer(t)
 	c.start(t)
-	c.dial(t).Close()
+	// A connection is possible before the container has set the socket's mode, but an answer is not.
+	if _, err := c.dial(t).Send(t.Context(), DesiredStateChange{}); err != nil {
+		t.Fatal(err)
+	}
 	if err := errors.Join(os.Chmod(filepath.Dir(c.socket), 0o755), os.Chmod(c.socket, 0o666)); err != nil {
 		t.Fatal(err)
 	}
