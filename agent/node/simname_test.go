@@ -126,6 +126,14 @@ func (h *sim) isAssigned(addr netip.Addr, uid string) bool {
 	})
 }
 
+// hasWaitingPod reports whether the pod of an endpoint exists and has yet to start. That pod may be a decoy.
+func (h *sim) hasWaitingPod(e *lease.Endpoint) bool {
+	if p := h.pods[e.Pod]; p != nil {
+		return !p.sandbox.whole(p) && !p.finished
+	}
+	return slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool { return string(d.UID) == e.PodUID && d.Status.PodIP == "" })
+}
+
 // agreeOnNames fails if an endpoint or a slice lists an address that its pod does not have, whoever the pod is, or if a
 // slice lacks the address of a running pod.
 func (h *sim) agreeOnNames() {
@@ -138,7 +146,7 @@ func (h *sim) agreeOnNames() {
 				isKept[a.Addr] = e.Namespace + "/" + e.Pod
 			case h.isAssigned(a.Addr, e.PodUID), h.mayStayListed(a.Addr, e.PodUID):
 			case h.allows(addressContested, pin.Holder().Kind == lease.HolderSeveralPods):
-			case h.allows(listedUntilPodStarts, e.Sticky && p != nil && !p.sandbox.whole(p) && !p.finished):
+			case h.allows(listedUntilPodStarts, e.Sticky && h.hasWaitingPod(&e)):
 			case !h.allows(listedOutsidePools, p != nil && !h.isInPool(a.Addr)):
 				h.fail("the endpoint of %s lists %s, which it has lost", e.Pod, a.Addr)
 			}
