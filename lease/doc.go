@@ -356,6 +356,7 @@
 //	free address here, no identity       0 reads, 0 writes
 //	  a bare pod that could be adopted   1 read, for at most a second
 //	same pod UID again                   0 reads, 0 writes
+//	a pod's first NIC of DRANET          1 read more, of the Node
 //	identity's address retained here     1 read, by Prepare ahead of ADD
 //	identity moved                       3 reads, 1 write, by Prepare ahead of ADD
 //	  to where others of its block are   2 reads, 1 write
@@ -508,10 +509,11 @@
 //     that no pod is left there. The node has three duties. It stops new assignments
 //     when it has not heard from the cluster ([Lessee.Trust]). It then asks, before
 //     it uses its journal, whether its Node object is still the same, if the API
-//     server answers. And it writes each of its blocks unchanged before it is
-//     trusted again, because an update that ends its lease may be under way. The
-//     fencer reads the block before the Node, so it either sees that the node is
-//     back or fails with a conflict.
+//     server answers. A pod's first NIC always waits for that answer, because DRANET
+//     keeps an address that no record may show. And the node writes each of its blocks
+//     unchanged before it is trusted again, because an update that ends its lease may be
+//     under way. The fencer reads the block before the Node, so it either sees that the
+//     node is back or fails with a conflict.
 //   - That a pinned address is leased to the node of its pod. A take-over that is
 //     under way when its pod goes may land after a later pod of the identity has
 //     confirmed the address on the earlier node. The pin keeps the address from all

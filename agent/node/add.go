@@ -19,8 +19,8 @@ import (
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
 // [Agent.assign], [lease.Lessee.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
-	if a.isNodeReplaced(ctx) {
-		return nil, a.nodeReplacedError()
+	if err := a.checkNodeIsNotReplaced(ctx, q); err != nil {
+		return nil, err
 	}
 	if a.isJournalReplayPending() {
 		return nil, restore.ErrReplayingJournals

@@ -84,6 +84,12 @@ func (a *Agent) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest) (
 	return status, cniErr.Error()
 }
 
+// isFirstNICOfPod reports whether a request is for a NIC of a pod of which no NIC has got an address yet.
+func (a *Agent) isFirstNICOfPod(q *cni.AddRequest) bool {
+	isAnsweredNIC := func(e lease.Entry) bool { return e.Answered() && dranet.IsDRAInterfaceName(e.Owner.Interface) }
+	return dranet.IsDRAInterfaceName(q.Interface) && !slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), isAnsweredNIC)
+}
+
 func (a *Agent) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsDRAInterfaceName(e.Owner.Interface) }) {
 		for _, sandbox := range e.Sandboxes() {

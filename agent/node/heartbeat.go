@@ -8,6 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
@@ -91,27 +92,34 @@ func (a *Agent) extendAssignmentDeadline(ctx context.Context, verifiedAt time.Ti
 	return nil
 }
 
-// isNodeReplaced reports whether the node's name now belongs to another Node object. If so, this agent must
-// not serve pods. The controller ends the old Node's leases on the assumption that a pod on the new Node has
-// no address until it has run.
+// checkNodeIsNotReplaced returns an error if the node's name now belongs to another Node object, or to none. This
+// agent must then not serve pods. The controller ends the old Node's leases on the assumption that a pod on the new
+// Node has no address until it has run.
 //
-// While new assignments are suspended, those leases may have ended and the informer may lag, so the Node is
-// fetched. A deleted Node counts as replaced. Any other failure of the request proves nothing, and gives
-// false.
-func (a *Agent) isNodeReplaced(ctx context.Context) bool {
+// That does not hold for a NIC, whose address DRANET keeps for sandboxes to come. So a pod's first NIC gets an address
+// only after a quorum read of the Node. While new assignments are suspended, the leases may have ended and the informer
+// may lag, so other ADDs try that read too, and go on if it fails.
+func (a *Agent) checkNodeIsNotReplaced(ctx context.Context, q *cni.AddRequest) error {
 	if node := a.ownNode.cached(); node != nil && string(node.UID) != a.node.UID {
-		return true
+		return a.nodeReplacedError()
 	}
-	if a.lessee.Ready() == nil {
-		return false
+	needsProof := a.isFirstNICOfPod(q)
+	if !needsProof {
+		if a.lessee.Ready() == nil {
+			return nil
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, nodeReplacedCheckTimeout)
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, nodeReplacedCheckTimeout)
-	defer cancel()
 	node, err := a.ownNode.fetch(ctx)
-	if err != nil {
-		return apierrors.IsNotFound(err)
+	switch {
+	case apierrors.IsNotFound(err), err == nil && string(node.UID) != a.node.UID:
+		return a.nodeReplacedError()
+	case err != nil && needsProof:
+		return fmt.Errorf("read node %s before the pod's first NIC gets an address: %w", a.node.Name, err)
 	}
-	return string(node.UID) != a.node.UID
+	return nil
 }
 
 // nodeReplacedError returns the error for an ADD that reaches the agent of a replaced Node.

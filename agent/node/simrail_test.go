@@ -3,8 +3,10 @@ package node
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
+	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -122,4 +124,28 @@ func (h *sim) releaseNICs(p *simPod) {
 		}
 	}
 	p.nics = nil
+}
+
+func TestScenarioOfNICs(t *testing.T) {
+	playScenarios(t, map[string]simScenario{
+		// The agent ends before it writes the endpoint, so nothing would tell the controller of the address.
+		"AgentOfAReplacedNodeGivesNoAddressToANIC": {plays: simFeatures{nics: true}, script: func(h *sim) {
+			n := h.nodeNamed("a")
+			h.agents()
+			token := n.token
+			h.api.Remove("nodes", n.name)
+			h.register(n)
+			n.token = token
+			p := h.createPod(simNamespace, "worker", simTemplate{simNICOf(simStorage()): simStorage(), simFirst: simNet()})
+			h.bind(p, n)
+			n.agent.pods.hear(h.api, math.MaxInt) // Only its watch of the Node lags.
+			h.lookAfter(p)
+			h.drain()
+			h.expect(p.nics == nil, "the NIC has no address")
+			h.crash(n)
+			h.settle()
+			h.serve()
+			h.expect(p.sandbox.whole(p), "the next agent starts the pod")
+		}},
+	})
 }
