@@ -99,6 +99,33 @@ func TestAddressOfAnIdentityIsPinnedToItAgain(t *testing.T) {
 	})
 }
 
+// The source of a migration does not replay an address whose lease has moved, so only the target can.
+func TestJournalThatWasJustRebuiltReplaysThePinsOfItsNode(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.2")
+		then := w.block(a.add(w.pod("other", a), p).addrs[0])
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		b.add(w.launch("vm", "launcher-2", b), p)
+		if err := a.Missing(w.Context(), then.Prefix()); err != nil {
+			t.Fatal(err)
+		}
+		a.tidy()
+		b.disk.Replace()
+		b.boot()
+		if err := b.Start(b.leases(), true, nil, time.Minute); err != nil {
+			t.Fatal(err)
+		}
+
+		w.restoreBlock(then)
+		a.replay(0)
+		b.replay(0)
+		if pin, _ := w.pinAt(source.addrs[0]); pin.Identity != source.identity() {
+			t.Errorf("the address of the guest has the pin %+v", pin)
+		}
+	})
+}
+
 func TestRestoredPinRecordsThePodsThatHaveGotItsAddressSinceTheSnapshot(t *testing.T) {
 	history(t, func(w *world) {
 		a, b, c := w.node("a"), w.node("b"), w.node("c")

@@ -39,7 +39,8 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 	return nil
 }
 
-// rebuildJournal replaces a lost journal by the addresses known to be in use. It quarantines all others that only the
+// rebuildJournal replaces a lost journal by the addresses known to be in use, and by those that are pinned to
+// identities, so that a restore of etcd finds the journal whole. It quarantines all others that only the
 // journal keeps from being assigned or yielded. The pin of a pod that waits for an address does not say that it is unused.
 func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 	l.mu.Lock()
@@ -57,6 +58,11 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 		}
 	}
 	for _, v := range l.blocks {
+		for _, p := range v.block.Pins {
+			if l.lacksEntryForPin(p) {
+				l.setJournalEntry(l.retainedEntry(p.Addr, p.Identity))
+			}
+		}
 		for offset := range v.block.yieldable(l.node.UID).Offsets() {
 			e := Entry{Addr: v.block.Addr(offset), Unsearched: l.searches}
 			if _, known := l.entries[e.Addr]; !known {

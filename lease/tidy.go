@@ -121,7 +121,7 @@ func (l *Lessee) addrsToReconcile() []netip.Addr {
 	}
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, ok := l.entries[p.Addr]; !ok && l.isLeasedToThisNode(p.Addr) && p.Holder().OutlivesPod() {
+			if l.lacksEntryForPin(p) {
 				doubtful = append(doubtful, p.Addr)
 			}
 		}
@@ -130,9 +130,16 @@ func (l *Lessee) addrsToReconcile() []netip.Addr {
 	return doubtful
 }
 
+// lacksEntryForPin reports whether this node leases an identity's pinned address that its journal does not have.
+// The caller holds l.mu.
+func (l *Lessee) lacksEntryForPin(p Pin) bool {
+	_, known := l.entries[p.Addr]
+	return !known && l.isLeasedToThisNode(p.Addr) && p.Holder().OutlivesPod()
+}
+
 // entryToReconcile returns the entry of an address, and whether the cluster may disagree with it. For a pinned
-// address without an entry it returns a new Retained entry: the journal was lost, or the node took the
-// address over and then did not assign it.
+// address without an entry it returns a new Retained entry: the node took the address over and then did not
+// assign it.
 func (l *Lessee) entryToReconcile(addr netip.Addr) (Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,11 +147,15 @@ func (l *Lessee) entryToReconcile(addr netip.Addr) (Entry, bool) {
 		return e, l.needsReconciling(&e)
 	}
 	pin, ok := l.cachedPin(addr)
-	id := pin.Identity
+	return l.retainedEntry(addr, pin.Identity), ok && l.isLeasedToThisNode(addr)
+}
+
+// retainedEntry returns the entry of an address of which only the pin is known.
+func (l *Lessee) retainedEntry(addr netip.Addr, id Identity) Entry {
 	return Entry{
 		Addr: addr, State: Retained, Since: l.now(), Owner: Owner{Interface: id.Interface},
 		Namespace: id.Namespace, Pod: id.Pod, Kind: id.Kind, Sticky: true,
-	}, ok && l.isLeasedToThisNode(addr)
+	}
 }
 
 // needsReconciling reports whether cluster and journal may differ about an entry:
