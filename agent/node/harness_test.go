@@ -97,6 +97,7 @@ func (c *testTime) pass(d time.Duration) {
 // connected returns the connection of an agent to an API server.
 func connected(t testing.TB, rc *rest.Config, o daemon.Options, now func() time.Time) *daemon.Daemon {
 	t.Helper()
+	o.History = filepath.Join(t.TempDir(), "history")
 	d := &daemon.Daemon{Options: o, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Now: now, Metrics: metrics.New("", metrics.NewWorkQueues())}
 	if err := d.Connect(t.Context(), rc); err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func (s *realServer) agent(t *testing.T, node string, clock *testTime) *Agent {
 // agentWith is agent with a disk.
 func (s *realServer) agentWith(t *testing.T, node string, clock *testTime, disk *leasetest.Disk) *Agent {
 	t.Helper()
-	d := connected(t, s.config, daemon.Options{NodeName: node, Namespace: "kube-system", History: filepath.Join(t.TempDir(), "history")}, clock.now)
+	d := connected(t, s.config, daemon.Options{NodeName: node, Namespace: "kube-system"}, clock.now)
 	a := New(d, Options{Options: d.Options, Journal: filepath.Join(t.TempDir(), "journal.db")}, daemon.DefaultConfig())
 	a.markJournalRebuilt = func() error { return nil }
 	a.Events = record.NewFakeRecorder(1000)
