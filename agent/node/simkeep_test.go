@@ -193,6 +193,26 @@ func TestKeeping(t *testing.T) {
 			h.pause(time.Minute)
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
 		}},
+		"MissingEndpointGetsTheLaterOfTwoRetainedAddressesOfAnInterface": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage()})
+			h.runOn("a", p)
+			h.crashController(h.controllers[0]) // It would release the first address.
+			p.set.template = inNet(false)
+			p = h.deletePod(p)
+			h.runOnIfPossible("a", p)
+			later, n := p.addresses()[0], p.node
+			p = h.deletePod(p)
+			h.api.Remove("spiderendpoints", p.endpoint())
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 2, "both addresses are pinned")
+			h.crash(n)
+			h.round()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(len(e.Addresses) == 1 && e.Has(later), "the endpoint has the later address")
+			h.startController(h.controllers[0])
+			h.runOn("b", p)
+			h.expect(p.uses(later), "the next pod has that address")
+			h.settle()
+		}},
 		"NewInterfaceCreatesAMissingEndpointWithTheRetainedAddressOfAnother": {script: func(h *sim) {
 			p := h.createWeb(simTemplate{"net1": simStorage()})
 			h.runOn("a", p)

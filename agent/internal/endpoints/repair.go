@@ -232,6 +232,7 @@ func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespa
 	case err == nil || !errors.Is(err, lease.ErrNotFound):
 		return err
 	}
+	slices.SortStableFunc(retained, compareByUse)
 	for _, e := range retained {
 		held, err := w.isLeasedAndPinned(ctx, &e)
 		if err != nil {
@@ -239,7 +240,7 @@ func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespa
 		}
 		if held {
 			next.PodUID = e.Owner.PodUID
-			next.Addresses = append(next.Addresses, toEndpointAddress(&e))
+			next.Addresses = withAddress(next.Addresses, toEndpointAddress(&e))
 		}
 	}
 	if len(next.Addresses) == 0 {
@@ -274,13 +275,10 @@ func (w *Writer) entriesOfRetainedAddresses(namespace, name string) []lease.Entr
 }
 
 // entriesKnownOnlyByPins returns the retained addresses of a name after the loss of the journal, with the settings of their
-// pools. Of two pins for one interface and IP version, nothing tells which is the newer one, and the first counts.
+// pools. Of two pins for one interface and IP version, nothing tells which is the newer one.
 func (w *Writer) entriesKnownOnlyByPins(namespace, name string) (entries []lease.Entry) {
 	for _, e := range w.journalEntriesByName(namespace, name) {
-		isRival := func(o lease.Entry) bool {
-			return o.Owner.Interface == e.Owner.Interface && o.Addr.Is4() == e.Addr.Is4()
-		}
-		if e.State != lease.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(entries, isRival) {
+		if e.State != lease.Retained || e.BelongsToVirtualMachine() {
 			continue
 		}
 		if e.Detail = w.DetailOf(e.Addr); e.PoolKnown() {
