@@ -20,5 +20,6 @@
 // Two races remain, and a later plan repairs each. Two controllers may put the same address into two pools. The
 // address then stays in the pool whose pod has it, or else in the first by rank. And an agent with a stale cache may
 // give a pod an address that its pool has just dropped. That address returns to the pool, unless another pool has got
-// it. That pool then gets one more address for as long as the pod runs.
+// it. That pool then gets one more address for as long as the pod runs. If the first pool was deleted, a kept address
+// goes to the application's next pool, as if it were requested.
 package subnetplan

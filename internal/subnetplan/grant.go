@@ -13,10 +13,13 @@ import (
 // grantRequests gives each requested address to the pool of its application. While that has no pool, the address is
 // set aside, and counts against the limit of its namespace. A request that is refused has no effect.
 func (p *planner) grantRequests() {
-	if len(p.Usage.requests) == 0 {
+	returning := p.keptFromDeletedPools()
+	if len(returning)+len(p.Usage.requests) == 0 {
 		return
 	}
-	pools, requests := p.indexPools(), slices.DeleteFunc(slices.Clone(p.Usage.requests), p.isOutOfReach)
+	pools := p.indexPools()
+	returning = slices.DeleteFunc(returning, func(r Request) bool { to := pools.findTarget(&r); return to == nil || !to.resizable })
+	requests := slices.DeleteFunc(slices.Concat(returning, p.Usage.requests), p.isOutOfReach)
 	targets := make([]*pool, len(requests))
 	for i := range requests { // An address that is in the right pool stays there, whoever else requests it.
 		r := &requests[i]

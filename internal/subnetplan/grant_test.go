@@ -93,6 +93,29 @@ func TestRequestsCountOnlyWithinTheLimitAndAccessOfTheirNamespace(t *testing.T) 
 	s.want("web=3-4 api=1-2,5")
 }
 
+func TestKeptAddressOfADeletedPoolGoesToTheNextPoolOfItsApplication(t *testing.T) {
+	for _, c := range []struct {
+		pod, pool string
+		addr      byte
+		want      string
+	}{
+		{"db-0", "deleted", 9, "db=9"},
+		{"other-0", "deleted", 9, "db=1"},
+		{"db-0", "written", 9, "db=1"},
+		{"db-0", "deleted", 20, "db=1"},
+	} {
+		s := newSite(t, "10.6.0.1-10.6.0.20")
+		s.writePool("written", "10.6.0.20")
+		s.pin(c.pod, c.addr)
+		s.records.Endpoints = append(s.records.Endpoints, holder.EndpointFromRecord(lease.Endpoint{
+			Version: "1", Namespace: "shop", Pod: c.pod, PodUID: "earlier", Node: "worker", Sticky: true, OwnerKind: "StatefulSet",
+			Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: host(c.addr), Detail: fmt.Appendf(nil, `{"pool":%q}`, c.pool)}},
+		}))
+		s.statefulSet("db", 1).Request.Size = fixed(1)
+		s.want(c.want)
+	}
+}
+
 func TestRequestTakesNoAddressThatHasAHolder(t *testing.T) {
 	s := newSite(t, "10.6.0.1-10.6.0.20")
 	s.deploy("web", 1)

@@ -2,6 +2,7 @@ package subnetplan
 
 import (
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // repairRaces undoes the effects of the two races that the package comment describes.
@@ -10,6 +11,19 @@ func (p *planner) repairRaces(pool *pool) {
 	// An address returns only if no other pool has got it meanwhile.
 	returning := assigned.Without(p.inPools).Within(p.addrs)
 	p.setAddresses(pool, Union(pool.has.Without(p.addressesOfRivals(pool)), returning))
+}
+
+// keptFromDeletedPools returns a request for each kept address that is in no pool, because its pool is gone. The
+// application's next pool has another name, and so would not get the address back.
+func (p *planner) keptFromDeletedPools() (requests []Request) {
+	for i := range p.Usage.holders {
+		h := &p.Usage.holders[i]
+		e := &h.endpoint.Record
+		if h.Pinned && e.Sticky && h.Pool != "" && !p.names[h.Pool] && !p.inPools.Contains(h.Addr) && !cluster.AwaitsFirstPod(e) {
+			requests = append(requests, Request{addr: h.Addr, namespace: e.Namespace, name: e.Pod, ifname: h.Holder.Interface, ownerKind: ownerKindOf(e)})
+		}
+	}
+	return requests
 }
 
 // addressesOfRivals returns the addresses that a pool shares with other pools and has to leave to them: those that
