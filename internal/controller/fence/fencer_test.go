@@ -572,6 +572,32 @@ func TestNodeThatComesBackDuringTheFencingKeepsItsLease(t *testing.T) {
 	}
 }
 
+func TestEndpointOfAVirtualMachineTellsTheAddressesOfItsOwnPodOnly(t *testing.T) {
+	c, addr := leasetest.NewCluster(nil), netip.MustParseAddr("10.7.0.1")
+	e := lease.Endpoint{
+		Namespace: "default", Pod: "vm", PodUID: "launcher", Sticky: true, OwnerKind: "VirtualMachineInstance",
+		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: netip.MustParseAddr("10.6.0.1")}, {Interface: "net1", Addr: addr}},
+	}
+	if _, err := c.PutEndpoint(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	for uid, want := range map[types.UID]bool{"launcher": true, "other": false} {
+		pod := corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: "default", Name: "virt-launcher-vm-x7k2p", UID: uid,
+				Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"},
+				OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: "vm", Controller: new(true)}},
+			},
+			Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.0.1"}}},
+		}
+		b := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Time{}, nil)
+		err := b.addPod(t.Context(), &pod)
+		if _, isUsed := b.used[addr]; isUsed != want || (b.unknownErr == nil) != want || err != nil {
+			t.Errorf("pod %s: in use: %v, unknown: %v, %v", uid, b.used, b.unknownErr, err)
+		}
+	}
+}
+
 func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 	c, addr := leasetest.NewCluster(nil), netip.MustParseAddr("10.128.0.1")
 	e := lease.Endpoint{Namespace: "default", Pod: "a", PodUID: "a", Addresses: []lease.EndpointAddress{{Interface: "dra:rail/nic", Addr: addr}}}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -89,9 +90,9 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if !cluster.HadSandbox(pod) && statusIsCurrent {
 		return nil
 	}
-	e, err := b.cluster.Endpoint(ctx, pod.Namespace, pod.Name)
-	if err != nil && !errors.Is(err, lease.ErrNotFound) {
-		return fmt.Errorf("read endpoint %s/%s: %w", pod.Namespace, pod.Name, err)
+	e, err := b.endpointOf(ctx, pod)
+	if err != nil {
+		return err
 	}
 	interfaces, others := b.addEndpointAndStatusAddresses(pod, &e)
 	mayHaveSandbox := cluster.HadSandbox(pod) || !b.outOfService
@@ -124,13 +125,32 @@ func (b *goneNodePodAddresses) addDRANETAddresses(ctx context.Context, pod *core
 	if len(pod.Spec.ResourceClaims) == 0 {
 		return nil
 	}
-	e, err := b.cluster.Endpoint(ctx, pod.Namespace, pod.Name)
+	e, err := b.endpointOf(ctx, pod)
 	for _, a := range e.Addresses {
-		if e.PodUID == string(pod.UID) && dranet.IsDRAInterfaceName(a.Interface) {
+		if dranet.IsDRAInterfaceName(a.Interface) {
 			b.used[a.Addr] = lease.Identity{}
 		}
 	}
-	return cluster.IgnoreNotFound(err)
+	return err
+}
+
+// endpointOf returns the SpiderEndpoint that an agent has written for this very pod, or the zero value. It has the
+// name of the pod, or of the pod's virtual machine.
+func (b *goneNodePodAddresses) endpointOf(ctx context.Context, pod *corev1.Pod) (lease.Endpoint, error) {
+	names := []string{pod.Name}
+	if machine, ok := identity.VirtualMachineNameOf(pod); ok {
+		names = append(names, machine)
+	}
+	for _, name := range names {
+		e, err := b.cluster.Endpoint(ctx, pod.Namespace, name)
+		if cluster.IgnoreNotFound(err) != nil {
+			return lease.Endpoint{}, fmt.Errorf("read endpoint %s/%s: %w", pod.Namespace, name, err)
+		}
+		if err == nil && e.PodUID == string(pod.UID) {
+			return e, nil
+		}
+	}
+	return lease.Endpoint{}, nil
 }
 
 // kubeletReportDelay is how long a Node must have been ready before its kubelet is assumed to have reported
@@ -164,14 +184,11 @@ func isConfirmedByReplacementNode(successor *corev1.Node, since metav1.Time) boo
 // An address that is pinned to this single pod needs no lease, because the pin lasts while the pod has it. After a
 // restore of etcd, a newer Node of the same name may wait for that lease.
 func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint) (interfaces int, unverified []netip.Addr) {
-	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}}
+	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}, Endpoints: []*holder.Endpoint{holder.EndpointFromRecord(*e)}}
 	names := map[string]bool{}
-	if e.PodUID == string(pod.UID) {
-		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
-		for _, a := range e.Addresses {
-			if !dranet.IsDRAInterfaceName(a.Interface) {
-				names[a.Interface] = true
-			}
+	for _, a := range e.Addresses {
+		if !dranet.IsDRAInterfaceName(a.Interface) {
+			names[a.Interface] = true
 		}
 	}
 	for addr, evidence := range holder.Find(records, holder.PolicyForPodAddressesInUse()).Holders() {
