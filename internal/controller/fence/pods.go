@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -80,8 +81,13 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if !cluster.MayHaveAddresses(pod) || hasOnlyFinalizersLeft(pod) {
 		return nil
 	}
-	if err := b.addDRANETAddresses(ctx, pod); err != nil {
-		return err
+	endpoint := sync.OnceValues(func() (lease.Endpoint, error) { return b.endpointOf(ctx, pod) })
+	if len(pod.Spec.ResourceClaims) > 0 {
+		e, err := endpoint()
+		if err != nil {
+			return err
+		}
+		b.addDRANETAddresses(&e)
 	}
 	if since, lost := cluster.NeedsNewSandbox(pod); lost && isConfirmedByReplacementNode(b.successor, since) {
 		return nil
@@ -90,7 +96,7 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if !cluster.HadSandbox(pod) && statusIsCurrent {
 		return nil
 	}
-	e, err := b.endpointOf(ctx, pod)
+	e, err := endpoint()
 	if err != nil {
 		return err
 	}
@@ -121,17 +127,12 @@ func hasOnlyFinalizersLeft(pod *corev1.Pod) bool {
 
 // addDRANETAddresses adds the addresses of the NICs that DRANET has given to a pod. DRANET reuses these
 // addresses for the pod's next sandbox without asking Holdfast again.
-func (b *goneNodePodAddresses) addDRANETAddresses(ctx context.Context, pod *corev1.Pod) error {
-	if len(pod.Spec.ResourceClaims) == 0 {
-		return nil
-	}
-	e, err := b.endpointOf(ctx, pod)
+func (b *goneNodePodAddresses) addDRANETAddresses(e *lease.Endpoint) {
 	for _, a := range e.Addresses {
 		if dranet.IsDRAInterfaceName(a.Interface) {
 			b.used[a.Addr] = lease.Identity{}
 		}
 	}
-	return err
 }
 
 // endpointOf returns the SpiderEndpoint that an agent has written for this very pod, or the zero value. It has the
