@@ -133,12 +133,15 @@ func (l *life) sandbox(pod *corev1.Pod) cni.Attachment {
 
 // give has the agent assign an address of the range to the pod, and waits for
 // the endpoint.
-func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string) netip.Addr {
+func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string, changes ...func(*lease.Request)) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
 	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
 	r.Families = [][]lease.Pool{{p}}
+	for _, change := range changes {
+		change(&r)
+	}
 	entries, err := l.lessee.Acquire(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)

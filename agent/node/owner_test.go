@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"net/netip"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -37,6 +38,29 @@ func TestEndpointThatEndedWithItsOwnerIsNotWrittenAnew(t *testing.T) {
 	}
 	l.writeEndpoint(t, pod.Name)
 	l.hasNoEndpoint(t, pod.Name)
+}
+
+func TestMissingEndpointGetsTheOwnerOfTheLatestPodOfItsName(t *testing.T) {
+	s := startServer(t)
+	l := s.begin(t, s.node(t, "succeeded").Name, leasetest.NewDisk(nil))
+	runAndEnd := func(pod *corev1.Pod, ranges string) netip.Addr {
+		addr := l.give(t, pod, ranges, func(r *lease.Request) {
+			r.Match = func(lease.Kept) lease.Match { return lease.NoMatch } // The second pod is in another network.
+		})
+		l.stop(t, pod)
+		l.vanish(t, pod.Name)
+		s.deleteEndpoint(t, l.Agent, pod.Name)
+		return addr
+	}
+	earlier := runAndEnd(l.operated(t, "succeeded-0", map[string]string{identity.KeepAnnotation: "true"}), "10.92.1.1-10.92.1.9")
+	later := runAndEnd(l.bear(t, "succeeded-0", true), "10.92.2.1-10.92.2.9")
+	if earlier == later || l.state(earlier) != lease.Retained {
+		t.Fatalf("the journal has no entry of the first pod, so this shows nothing: %+v", l.lessee.Entries())
+	}
+	l.writeEndpoint(t, "succeeded-0")
+	if e, err := l.Cluster.Endpoint(t.Context(), "default", "succeeded-0"); err != nil || !e.Has(later) || e.OwnerKind != "StatefulSet" {
+		t.Errorf("the endpoint says %+v, %v, want %s and a StatefulSet", e, err, later)
+	}
 }
 
 func TestAnnotationHoldsForAPodThatRuns(t *testing.T) {

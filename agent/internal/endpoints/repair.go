@@ -213,9 +213,11 @@ func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespa
 	if len(retained) == 0 {
 		return nil
 	}
+	slices.SortStableFunc(retained, compareByUse)
+	latest := &retained[len(retained)-1]
 	old, err := w.View.Endpoint(ctx, namespace, name)
 	_, counted := w.Identities.OwnerKindListingPods(old.EndsWith)
-	ownerUnwatched := retained[0].BelongsToVirtualMachine() || counted
+	ownerUnwatched := latest.BelongsToVirtualMachine() || counted
 	switch {
 	case err == nil && old.Node == w.Node.Name && w.View.crdStoresNetworkFields() && copyNetworksFromJournal(&old, retained):
 		return w.putEndpoint(ctx, old)
@@ -224,15 +226,14 @@ func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespa
 		// machines or custom owner kinds. The controller then checks whether the owner still needs the
 		// addresses.
 		return w.putEndpoint(ctx, old)
-	case errors.Is(err, lease.ErrNotFound) && retained[0].EndsWith != lease.Reference{}:
+	case errors.Is(err, lease.ErrNotFound) && latest.EndsWith != lease.Reference{}:
 		return nil // The endpoint was deleted with its owner.
-	case err == nil && !old.Sticky && old.PodUID == retained[0].Owner.PodUID:
+	case err == nil && !old.Sticky && old.PodUID == latest.Owner.PodUID:
 		// A StatefulSet had adopted the pod, which ended before its endpoint was written.
 		next.Version = old.Version
 	case err == nil || !errors.Is(err, lease.ErrNotFound):
 		return err
 	}
-	slices.SortStableFunc(retained, compareByUse)
 	for _, e := range retained {
 		held, err := w.isLeasedAndPinned(ctx, &e)
 		if err != nil {
@@ -246,8 +247,8 @@ func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespa
 	if len(next.Addresses) == 0 {
 		return nil
 	}
-	next.EndsWith = retained[0].EndsWith
-	next.OwnerKind, next.OwnerName = workloadKindAndName(&retained[0])
+	next.EndsWith = latest.EndsWith
+	next.OwnerKind, next.OwnerName = workloadKindAndName(latest)
 	return w.putEndpoint(ctx, next)
 }
 
