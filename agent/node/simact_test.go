@@ -383,10 +383,14 @@ func (h *sim) deleteNode(n *simNode) {
 	h.api.Remove("nodes", n.name)
 	h.losePods(n)
 	if !n.off && h.random.IntN(2) == 0 {
-		token := n.token
-		h.register(n) // before its agent has noticed
-		n.token = token
+		h.registerBeforeItsAgentNotices(n)
 	}
+}
+
+func (h *sim) registerBeforeItsAgentNotices(n *simNode) {
+	token := n.token
+	h.register(n)
+	n.token = token
 }
 
 // deleteEndpoint is a user who deletes the endpoint of a pod that runs. It is

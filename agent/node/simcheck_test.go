@@ -71,6 +71,12 @@ func (h *sim) pinsOf(namespace, name string) (pins []lease.Pin) {
 	return pins
 }
 
+func (h *sim) isLeased(addr netip.Addr) bool {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	_, leased := b.LesseeOf(addr)
+	return leased
+}
+
 // pinAt returns the pin of an address, or the zero Pin.
 func (h *sim) pinAt(addr netip.Addr) lease.Pin {
 	b := h.blocksByPrefix()[lease.BlockOf(addr)]

@@ -132,10 +132,8 @@ func TestScenarioOfNICs(t *testing.T) {
 		"AgentOfAReplacedNodeGivesNoAddressToANIC": {plays: simFeatures{nics: true}, script: func(h *sim) {
 			n := h.nodeNamed("a")
 			h.agents()
-			token := n.token
 			h.api.Remove("nodes", n.name)
-			h.register(n)
-			n.token = token
+			h.registerBeforeItsAgentNotices(n)
 			p := h.createPod(simNamespace, "worker", simTemplate{simNICOf(simStorage()): simStorage(), simFirst: simNet()})
 			h.bind(p, n)
 			n.agent.pods.hear(h.api, math.MaxInt) // Only its watch of the Node lags.
@@ -146,6 +144,25 @@ func TestScenarioOfNICs(t *testing.T) {
 			h.settle()
 			h.serve()
 			h.expect(p.sandbox.whole(p), "the next agent starts the pod")
+		}},
+		"NICKeepsTheAddressOfAnEarlierNodeInANewSandbox": {plays: simFeatures{nics: true}, script: func(h *sim) {
+			nic := simNICOf(simStorage())
+			p := h.createPod(simNamespace, "worker", simTemplate{nic: simStorage(), simFirst: simNet()})
+			h.runOn("a", p)
+			addr, n := p.nics[nic][0], p.node
+			h.api.Remove("nodes", n.name)
+			h.crash(n)
+			h.kill(p)
+			h.agents()
+			h.serve()
+			h.settle()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(p.sandbox.whole(p) && p.uses(addr), "the new sandbox has the NIC's address")
+			h.expect(e.Has(addr), "the endpoint has it")
+			h.expect(h.isLeased(addr), "it is still leased")
+			h.deletePod(p)
+			h.settle()
+			h.expect(!h.isLeased(addr), "its lease ends with the pod")
 		}},
 	})
 }

@@ -64,6 +64,7 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	}
 	next.Requested = slices.DeleteFunc(slices.Clone(old.Requested), next.Has) // The journal has them, so they were granted.
 	if !next.Sticky {
+		next.Addresses = append(next.Addresses, w.nicAddressesOfEarlierNode(&old, &next)...)
 		return next
 	}
 	owner := w.ownerOf(pod, &first)
@@ -84,6 +85,22 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 		next.Addresses = lease.Park(next.Addresses, a)
 	}
 	return next
+}
+
+// nicAddressesOfEarlierNode returns the addresses that a stateless pod's NICs got from an earlier Node of this name.
+// DRANET does not ask again for a new sandbox, so the journal never learns of them, and only the endpoint keeps the
+// controller from releasing them.
+func (w *Writer) nicAddressesOfEarlierNode(old, next *lease.Endpoint) (kept []lease.EndpointAddress) {
+	if old.Sticky || old.PodUID != next.PodUID {
+		return nil
+	}
+	for _, a := range old.Addresses {
+		isAtAddress := func(e *lease.Entry) bool { return e.Addr == a.Addr }
+		if dranet.IsDRAInterfaceName(a.Interface) && !isAddressDisplaced(next.Addresses, &a) && len(w.Lessee.Where(isAtAddress)) == 0 {
+			kept = append(kept, a)
+		}
+	}
+	return kept
 }
 
 // isAddressDisplaced reports whether the address a cannot share a SpiderEndpoint with the addresses in list. Each
