@@ -29,8 +29,8 @@ func TestQuickRunIsJudged(t *testing.T) {
 		{func(s *stage) { s.Name, s.Audited = "plenty"+deleted, 0 }, ""},
 		{func(s *stage) { s.Name, s.Audited = samePods, 0 }, ""},
 		{func(s *stage) { s.Requests = []requests{{request{waited, "patch", "ipblocks"}, 1}} }, "1 changes"},
-		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 7}} }, ""},
-		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 8}} }, "4.00 requests for each pod, and the budget is 3.9"},
+		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 9}} }, ""},
+		{func(s *stage) { s.Requests = []requests{{request{background, "get", "pods"}, 10}} }, "5.00 requests for each pod, and the budget is 4.9"},
 		{func(s *stage) { s.Name, s.Failed = asManyAsPods+rebuilt, 1 }, "1 calls of the plugin failed"},
 		{func(s *stage) {
 			s.Name, s.Requests = "plenty"+again, []requests{{request{waited, "create", "ipblocks"}, 1}}

@@ -357,7 +357,7 @@
 //	  a bare pod that could be adopted   1 read, for at most a second
 //	same pod UID again                   0 reads, 0 writes
 //	a pod's first NIC of DRANET          1 read more, of the Node
-//	identity's address retained here     1 read, by Prepare ahead of ADD
+//	identity's address retained here     2 reads, by Prepare ahead of ADD
 //	identity moved                       3 reads, 1 write, by Prepare ahead of ADD
 //	  to where others of its block are   2 reads, 1 write
 //	identity placed for the first time   1 read, 2 writes, by Prepare ahead of ADD if the
