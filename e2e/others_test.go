@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -164,6 +165,12 @@ func TestDefinitionsThatAreCreatedAnewCostNoAddress(t *testing.T) {
 	})
 	_, err = s.cluster.Kubectl(s.ctx, clean(t, objects), "apply", "--filename", "-")
 	s.must(err)
+	s.await(time.Minute, "the agents have pinned the addresses again", func(ctx context.Context) error {
+		if pins, err := s.pins(ctx); err != nil || len(pins) != len(kept) {
+			return fmt.Errorf("the pins are %v (%v)", pins, err)
+		}
+		return nil
+	})
 	s.deletePods(kept...)
 	for i, again := range s.ready("web", 2, kept...) {
 		if again.Status.PodIP != kept[i].Status.PodIP {

@@ -6,12 +6,15 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"strings"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 )
 
 func TestAnotherPoolInTheAnnotationKeepsTheAddress(t *testing.T) {
@@ -68,13 +71,25 @@ func TestWithStatefulSetsDisabledTheirPodsAreStateless(t *testing.T) {
 // unpinned fails the scenario if an address is held for one of its pods.
 func (s *scenario) unpinned() {
 	s.Helper()
-	blocks, err := s.cluster.CRDs.IPBlocks().List(s.ctx, metav1.ListOptions{})
+	pins, err := s.pins(s.ctx)
 	s.must(err)
+	for _, p := range pins {
+		s.Errorf("%s is pinned for %s", p.Address, p.Pod)
+	}
+}
+
+// pins returns the pins of the scenario's namespace.
+func (s *scenario) pins(ctx context.Context) (pins []v1alpha1.Pin, err error) {
+	blocks, err := s.cluster.CRDs.IPBlocks().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
 	for _, b := range blocks.Items {
 		for _, p := range b.Spec.Pins {
 			if strings.HasPrefix(p.Pod, s.namespace+"/") {
-				s.Errorf("%s is pinned for %s", p.Address, p.Pod)
+				pins = append(pins, p)
 			}
 		}
 	}
+	return pins, nil
 }
