@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/holdfast/templates/multus.yaml cni/coordinator/
-//scenario:takes 2m
+//scenario:takes 3m
 
 package e2e
 
@@ -29,7 +29,9 @@ func (s *scenario) keepCoresBusy() (stop func()) {
 	return cancel
 }
 
+// The thin Multus gives up its read of the pod on such a node, as docs/networks.md says.
 func TestFortyPodsStartAtOnceOnABusyNodeWithoutAFailedSandbox(t *testing.T) {
+	installed(t, "--set", thick)
 	s := begin(t, "burst")
 	const size = 40
 	pool := s.pool("p", "10.6.162.1-10.6.162.200")
