@@ -130,8 +130,9 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { holder.IPAMClaims.RunWithContext(t.Context()) })
 	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true, Kinds: identity.StablePodOwnerKinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
+	r := &reconciler{cluster: c, Caches: reconcile.NewCaches(t.Context(), c, 0)} // They stay empty, as if they had seen each deletion.
 	collector := &Collector{
-		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
+		Cluster: c, StatefulSet: r.fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
 		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Pod: NewPodLookup(c, rules), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
 	}
 
