@@ -24,12 +24,13 @@ func TestPodsStartWhereADistributionHasItsNetworkPlugins(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { upgrade(t, "--set", thin) })
 			t.Cleanup(func() {
 				if err := c.RestoreCNI(context.Background(), at.plugins, at.configurations, at.bundle); err != nil {
 					t.Error(err)
 				}
 			})
+			// The chart leaves the directories before they are removed, because its installers put deleted files back.
+			t.Cleanup(func() { upgrade(t, "--set", thin) })
 			if err := c.MoveCNI(t.Context(), at.plugins, at.configurations, at.bundle); err != nil {
 				t.Fatal(err)
 			}
