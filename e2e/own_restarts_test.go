@@ -43,6 +43,9 @@ func (s *scenario) someReady(app string, n int) {
 
 func TestAgentsKilledAmidStartsAndStopsLoseNothing(t *testing.T) {
 	s := begin(t, "killed")
+	// A kubelet that is restarted abandons the sandboxes that it is starting. If their DEL finds no agent, they keep
+	// their addresses until the kubelet collects garbage, which it does once a minute.
+	s.grace = 90 * time.Second
 	s.watchAddresses()
 	pool := s.pool("p", "10.6.14.1-10.6.14.40")
 	s.statefulSet("web", 6, template("web", pool, spread))
