@@ -397,7 +397,8 @@ func TestBlockAndEndpointThatAreDeletedTogetherComeBack(t *testing.T) {
 	l := s.begin(t, "wiped", leasetest.NewDisk(nil))
 	pod := l.bear(t, "wiped-0", true)
 	addr := l.give(t, pod, "10.219.0.1-10.219.0.9")
-	for _, refused := range []bool{false, true} {
+	// In the first round, the write that the ADD has queued may bring the endpoint back.
+	for _, refused := range []bool{false, false, true} {
 		s.deleteEndpoint(t, l.Agent, pod.Name)
 		if err := l.Kinds.IPBlocks().Delete(t.Context(), lease.Name(lease.BlockOf(addr)), metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
