@@ -61,7 +61,10 @@ func TestLargestObjectsOfATenantStopNoDutyAndStayInNoCache(t *testing.T) {
 	if testing.Short() {
 		t.Skip("short mode leaves whole agents out")
 	}
-	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
+	// No other test may inherit this server: etcd can stall when it compacts these objects, minutes later.
+	server := apitest.Start(t)
+	servers.Prepare(t, server)
+	config := cluster.NewRESTConfig(server, "holdfast-test")
 	r := &scene{
 		T: t, config: config, tenant: "tenant", victim: "victim", settings: DefaultConfig(),
 		kube: kubernetes.NewForConfigOrDie(config), store: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)),
@@ -81,6 +84,7 @@ func TestLargestObjectsOfATenantStopNoDutyAndStayInNoCache(t *testing.T) {
 	for range 20 { // The lowest value leaves out the work that is under way.
 		before = min(before, boundedtest.LiveHeap())
 	}
+	began := time.Now()
 	for i := range largeObjects {
 		r.writeLargeObjects(i + 1)
 	}
@@ -88,14 +92,15 @@ func TestLargestObjectsOfATenantStopNoDutyAndStayInNoCache(t *testing.T) {
 	r.awaitPool("own", "has a waiting pod", func(p *v2beta1.SpiderIPPool) bool {
 		return meta.IsStatusConditionTrue(p.Status.Conditions, v2beta1.ConditionExhausted)
 	})
-	apitest.Eventually(t, func() string {
+	// A listing that is under way holds large objects too. The slower the host, the rarer is a moment without one.
+	r.must(apitest.Await(t.Context(), max(time.Minute, time.Since(began)), "the large objects leave the heap", func(context.Context) error {
 		grown := boundedtest.LiveHeap() - before
 		if grown > mostGrowth {
-			return fmt.Sprintf("the caches have grown by %d KiB", grown>>10)
+			return fmt.Errorf("it has grown by %d KiB", grown>>10)
 		}
 		t.Logf("%d more large objects of each kind have grown the heap by %d KiB", largeObjects, grown>>10)
-		return ""
-	})
+		return nil
+	}))
 
 	r.askWebhookAboutCostlyObjects(<-webhook)
 	r.dies(one)
