@@ -81,6 +81,31 @@ func TestNodeFollowsTheAddressThatPodsPassOn(t *testing.T) {
 	})
 }
 
+// Two instances of keepalived are both the master until they hear each other.
+func TestAddressOfTwoPodsIsRoutedToOneAtATime(t *testing.T) {
+	t.Parallel()
+	eachFamily(t, func(t *testing.T, networks nets) {
+		here := newMachine(t, nettest.NewSwitch(t), services, networks.at(11)...)
+		pods := []*pod{here.pod(t, "r1"), here.pod(t, "r2")}
+		for i, p := range pods {
+			p.underlay(t, networks, byte(101+i))
+			p.add(t, "eth0", "")
+			serve(t, p.Namespace, netip.MustParsePrefix("::/0"))
+		}
+		before, addr := state(t, here.Namespace), at(networks[0], 200).Addr()
+		own := netip.PrefixFrom(addr, addr.BitLen()).String()
+		for _, p := range pods {
+			p.Run(t, "ip", "addr", "add", own, "dev", "eth0", "nodad")
+		}
+		here.upkeep(t, pods...)
+		for _, p := range pods {
+			mustReach(t, "the node to the address before pod "+p.id+" gives it up", here.Namespace, on(addr))
+			p.Run(t, "ip", "addr", "del", own, "dev", "eth0")
+		}
+		mustBecome(t, here.Namespace, before)
+	})
+}
+
 // A pod that takes the address of its node, its router or another pod gets nothing of what is sent there.
 func TestPodGetsNoAddressThatIsInUseOnItsNode(t *testing.T) {
 	t.Parallel()

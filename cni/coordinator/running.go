@@ -151,7 +151,7 @@ func (p *interfacePlanner) isRoutedToOtherPod(addr netip.Addr) bool {
 	})
 }
 
-// addPlannedRoutes adds routes to the snapshot of a running pod, replacing the routes of earlier plans. It
+// addPlannedRoutes adds routes to the snapshot, replacing the routes of earlier plans. It
 // skips a route if another program has a route to the same destination in the same table. It also leaves the
 // main table's default route unchanged.
 func (s *netnsSnapshot) addPlannedRoutes(planned []route) {

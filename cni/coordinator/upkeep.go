@@ -246,7 +246,9 @@ func (l *podReconcilePass) reconcilePod(pod *netnsHandle, netnsName string, nsid
 	}
 	l.nodeChanges = append(l.nodeChanges, out.describeChanges(l.nodeState)...)
 	err = errors.Join(err, out.applyRouting(l.node, l.nodeState))
-	l.nodeState.rules = append(l.nodeState.rules, out.rules...) // All pods share these rules.
+	// The next pods are planned against these changes: all pods share the rules, and two may have the same address.
+	l.nodeState.rules = append(l.nodeState.rules, out.rules...)
+	l.nodeState.addPlannedRoutes(out.routes)
 	return err
 }
 
