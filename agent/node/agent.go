@@ -223,7 +223,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 
 // runWorkers starts all goroutines of the agent, and returns when they have ended.
 func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bool, runWhenReady func(context.Context) error) error {
-	if err := a.initLessee(disk, endpoints.NewQueue()); err != nil {
+	if err := a.initLessee(disk, endpoints.NewQueue(ctx)); err != nil {
 		return err
 	}
 	defer a.endpoints.Queue.ShutDown()

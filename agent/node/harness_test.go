@@ -121,7 +121,7 @@ func (s *realServer) agentWith(t *testing.T, node string, clock *testTime, disk 
 	if err := a.resolveNodeUID(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.initLessee(disk.Open(), endpoints.NewQueue()); err != nil {
+	if err := a.initLessee(disk.Open(), endpoints.NewQueue(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.endpoints.Queue.ShutDown)

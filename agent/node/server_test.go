@@ -43,7 +43,7 @@ func offline(t testing.TB, log *slog.Logger, entries ...lease.Entry) *Agent {
 		t.Fatal(err)
 	}
 	a.node = lease.Node{Name: "node", UID: "uid"}
-	if err := a.initLessee(disk, endpoints.NewQueue()); err != nil {
+	if err := a.initLessee(disk, endpoints.NewQueue(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.endpoints.Queue.ShutDown)

@@ -41,7 +41,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		wg.Go(func() { caches.Subnets.RunWithContext(ctx) })
 	}
 	surveyor := survey.New(c.Cluster, conf.Identities())
-	holder := pins.NewIPAMClaimPinner(c.Cluster, caches)
+	holder := pins.NewIPAMClaimPinner(ctx, c.Cluster, caches)
 	holder.MachinesKeepAddresses = conf.Identities().Machines
 	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,

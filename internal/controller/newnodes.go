@@ -26,7 +26,7 @@ const (
 
 // untaintReadyNodes removes the startup taint from nodes that are ready for pods, until ctx ends.
 func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Caches, log *slog.Logger) {
-	queue := reconcile.NewQueue[string]("nodes")
+	queue := reconcile.NewQueue[string](ctx, "nodes")
 	defer queue.ShutDown()
 	queue.MinRequeueDelay = time.Second
 	err := caches.Nodes.On(func(_, is *corev1.Node) {

@@ -13,7 +13,6 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
-	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -62,7 +61,7 @@ type Daemon struct {
 func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work func(context.Context, *Daemon) error) error {
 	queues := metrics.NewWorkQueues()
 	if o.HTTPAddress != "" || o.MetricsAddress != "" { // Each measured queue wakes twice a second.
-		workqueue.SetProvider(queues)
+		ctx = metrics.WithWorkQueues(ctx, queues)
 	}
 	for {
 		d := &Daemon{Options: o, Log: log, Now: time.Now, Metrics: metrics.New(o.Version, queues)}
@@ -83,10 +82,12 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 
 // Connect creates the API clients, and starts an event recorder that runs until ctx ends.
 func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
-	rc = cluster.NewRESTConfig(rc, "holdfast/"+d.Version)
+	rc = rest.CopyConfig(rc)
 	rc.Wrap(d.Metrics.CountingTransport)
 	d.History = restore.OpenHistory(d.Options.History)
 	d.History.GuardClientConfig(rc)
+	// The transport that measures a list's pages is the outermost, or it would also measure the check for a restore.
+	rc = cluster.NewRESTConfig(rc, "holdfast/"+d.Version)
 	client, err := rest.HTTPClientFor(rc)
 	if err != nil {
 		return fmt.Errorf("connect to the API server: %w", err)

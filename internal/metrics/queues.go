@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"context"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/client-go/util/workqueue"
 )
@@ -37,6 +39,20 @@ func NewWorkQueues() *WorkQueues {
 		queueDuration:  histogram("queue_duration_seconds", "How long items waited in a work queue."),
 		workDuration:   histogram("work_duration_seconds", "How long the work on an item took."),
 	}
+}
+
+type workQueuesKey struct{}
+
+// WithWorkQueues returns a context whose queues m measures. [workqueue.SetProvider] would serve only the first
+// program of a process, and must not run while another program creates a queue.
+func WithWorkQueues(ctx context.Context, m *WorkQueues) context.Context {
+	return context.WithValue(ctx, workQueuesKey{}, m)
+}
+
+// QueueConfig returns the settings of a named queue, which is measured if ctx comes from [WithWorkQueues].
+func QueueConfig[K comparable](ctx context.Context, name string) workqueue.TypedRateLimitingQueueConfig[K] {
+	provider, _ := ctx.Value(workQueuesKey{}).(workqueue.MetricsProvider)
+	return workqueue.TypedRateLimitingQueueConfig[K]{Name: name, MetricsProvider: provider}
 }
 
 func (m *WorkQueues) collectors() []prometheus.Collector {

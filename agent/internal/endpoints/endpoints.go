@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -90,10 +91,10 @@ type Writer struct {
 func New(c Config) *Writer { return &Writer{Config: c} }
 
 // NewQueue returns the queue of endpoints that are to be written.
-func NewQueue() workqueue.TypedRateLimitingInterface[string] {
+func NewQueue(ctx context.Context) workqueue.TypedRateLimitingInterface[string] {
 	return workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[string](firstWriteRetryPause, maxWriteRetryPause),
-		workqueue.TypedRateLimitingQueueConfig[string]{Name: "endpoints"})
+		metrics.QueueConfig[string](ctx, "endpoints"))
 }
 
 // EnqueueAll enqueues the SpiderEndpoints of all pods in the journal. It first enqueues a list request, which

@@ -114,7 +114,7 @@ func TestEndpointOfALeavingPodWaitsOnlyForABurst(t *testing.T) {
 	for others, want := range map[int]time.Duration{maxPromptPods - 1: promptWriteDelay, maxPromptPods: podBurstEndGap} {
 		w, pod := writerWithPod(t, lease.Entry{State: lease.Cooling, Since: time.Now(), Owner: lease.Owner{Interface: "eth0"}})
 		now := metav1.Now()
-		pod.DeletionTimestamp, w.Now, w.Queue = &now, func() time.Time { return now.Time }, NewQueue()
+		pod.DeletionTimestamp, w.Now, w.Queue = &now, func() time.Time { return now.Time }, NewQueue(t.Context())
 		t.Cleanup(w.Queue.ShutDown)
 		startPods(&w.burst, now.Time, others)
 		w.EnqueueForReleasedAddresses(w.Lessee.Entries())

@@ -72,7 +72,7 @@ type reconciler struct {
 func Run(ctx context.Context, c Config, log *slog.Logger) {
 	caches := c.Caches
 	r := &reconciler{
-		Config: c, log: log, queue: reconcile.NewQueue[string]("autopools"), lasting: reconcile.NewLastingEvents(caches.Events),
+		Config: c, log: log, queue: reconcile.NewQueue[string](ctx, "autopools"), lasting: reconcile.NewLastingEvents(caches.Events),
 		syncer: Syncer{Cluster: c.Cluster, Surveyor: c.Surveyor, Settings: c.Settings, ConcurrentWrites: concurrentWrites},
 		wake:   make(chan struct{}, 1), networks: map[string][]netip.Prefix{}, deletedAt: map[string]time.Time{},
 	}

@@ -65,7 +65,7 @@ func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval t
 		client:   c.Kinds().Coordinators(),
 		informer: reconcile.NewCache(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
 		sources:  cidrSources{kube: c.Kube(), ciliumConfig: cmp.Or(ciliumConfig, defaultCiliumConfigMapName)},
-		queue:    reconcile.NewQueue[string]("coordinators"),
+		queue:    reconcile.NewQueue[string](ctx, "coordinators"),
 		log:      log,
 	}
 	defer r.queue.ShutDown()

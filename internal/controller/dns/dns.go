@@ -57,12 +57,12 @@ type reconciler struct {
 
 // Run writes the EndpointSlices of annotated Services until ctx ends.
 func Run(ctx context.Context, c Config, log *slog.Logger) {
-	newReconciler(c).run(ctx, log)
+	newReconciler(ctx, c).run(ctx, log)
 }
 
-func newReconciler(c Config) *reconciler {
+func newReconciler(ctx context.Context, c Config) *reconciler {
 	return &reconciler{
-		Config: c, queue: reconcile.NewQueue[string]("dns"), namespaces: map[string]*trackedNamespace{},
+		Config: c, queue: reconcile.NewQueue[string](ctx, "dns"), namespaces: map[string]*trackedNamespace{},
 		recentMachines: utilcache.NewLRUExpireCache(maxRecentPods), recentInterfaces: utilcache.NewLRUExpireCache(maxRecentPods),
 		ownSlices: watch.NewDecodingInformer(c.Kube.EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, decodeWrittenSlice, watch.Options[*writtenSlice]{
 			Narrow: func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelManagedBy + "=" + managerName },

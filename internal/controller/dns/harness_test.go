@@ -96,7 +96,7 @@ func (s *site) startController(observe func(*http.Request)) (r *reconciler, stop
 			return apitest.Transport(func(r *http.Request) (*http.Response, error) { observe(r); return next.RoundTrip(r) })
 		})
 	}
-	r = newReconciler(Config{
+	r = newReconciler(ctx, Config{
 		Kube: apitest.Must[*cluster.Client](s)(cluster.New(config, nil)).Kube(), Metadata: metadata.NewForConfigOrDie(config), Caches: caches,
 	})
 	var wg sync.WaitGroup

@@ -57,7 +57,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 				return cluster.ListPodsOnNode(ctx, c.Kube(), node)
 			},
 		},
-		queue:   reconcile.NewQueue[lease.Node]("fence"),
+		queue:   reconcile.NewQueue[lease.Node](ctx, "fence"),
 		metrics: metrics,
 		events:  caches.Events,
 		log:     log,

@@ -19,7 +19,7 @@ func TestNodeThatCameAndWentIsSeenBack(t *testing.T) {
 		// Never started, so it lists nothing.
 		nodes:  reconcile.NewCache(kinds.IPBlocks(), &corev1.Node{}, nil),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now},
-		queue:  reconcile.NewQueue[lease.Node]("test"),
+		queue:  reconcile.NewQueue[lease.Node](t.Context(), "test"),
 		log:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 	defer f.queue.ShutDown()

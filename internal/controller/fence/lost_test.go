@@ -23,7 +23,7 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	requests := 0
 	r := &reconciler{
 		blocks: reconcile.NewBlockCache(kinds.IPBlocks(), 0), endpoints: reconcile.NewCache(kinds.IPBlocks(), &holder.Endpoint{}, nil),
-		queue: reconcile.NewQueue[lease.Node]("test"), log: slog.New(slog.NewTextHandler(&log, nil)),
+		queue: reconcile.NewQueue[lease.Node](t.Context(), "test"), log: slog.New(slog.NewTextHandler(&log, nil)),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now, Pods: func(context.Context, string) ([]corev1.Pod, error) {
 			requests++
 			return []corev1.Pod{{

@@ -22,7 +22,7 @@ import (
 // RestoreErasedStatuses writes the status of a SpiderEndpoint again if applying an export has erased it, until ctx
 // ends. kubectl replace does that, and so does a server-side apply to an endpoint without managed fields.
 func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	queue := reconcile.NewQueue[*holder.Endpoint]("erased")
+	queue := reconcile.NewQueue[*holder.Endpoint](ctx, "erased")
 	defer queue.ShutDown()
 	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
 		if was != nil && was.Record.Sticky && was.Record.Node != "" && was.UID == is.UID && cluster.AwaitsFirstPod(&is.Record) {
@@ -83,7 +83,7 @@ const oldCRDRetryDelay = 10 * time.Minute
 // CopyAddressesForBackups sets spec.backup of the SpiderEndpoints that agents of earlier releases have written, until
 // ctx ends. Current agents write that field together with the status, so their endpoints cost no request.
 func CopyAddressesForBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	queue := reconcile.NewQueue[struct{}]("backups")
+	queue := reconcile.NewQueue[struct{}](ctx, "backups")
 	defer queue.ShutDown()
 	queue.MinRequeueDelay = oldCRDRetryDelay
 	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {

@@ -124,7 +124,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 
-	holder := pins.NewIPAMClaimPinner(fleet.Client, &reconcile.Caches{})
+	holder := pins.NewIPAMClaimPinner(t.Context(), fleet.Client, &reconcile.Caches{})
 	holder.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)

@@ -15,7 +15,7 @@ import (
 // ends. Every endpoint created by Spiderpool has this finalizer. Such an endpoint would otherwise stay
 // permanently, and its addresses would count as in use.
 func RemoveEndpointFinalizers(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	queue := reconcile.NewQueue[string]("finalizers")
+	queue := reconcile.NewQueue[string](ctx, "finalizers")
 	defer queue.ShutDown()
 	if !watch.WaitForCacheSync(ctx, caches.Endpoints) {
 		return

@@ -94,7 +94,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 	holder *pins.IPAMClaimPinner, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		Caches: caches, cluster: c, identityRules: owners,
-		queue:  reconcile.NewQueue[cleanupTask]("gc"),
+		queue:  reconcile.NewQueue[cleanupTask](ctx, "gc"),
 		events: caches.Events, metrics: metrics,
 		policies: policyMemory{policies: map[string]rememberedPolicy{}},
 		log:      log,

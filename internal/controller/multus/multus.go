@@ -65,7 +65,7 @@ func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, event
 		definitions: reconcile.NewSlimCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, stubLargeDefinition, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
 			indexByOwnerUID: ownerIndexKeys,
 		}),
-		queue:  reconcile.NewQueue[string]("networks"),
+		queue:  reconcile.NewQueue[string](ctx, "networks"),
 		events: events,
 		log:    log, trustedNamespaces: trustedNamespaces,
 	}

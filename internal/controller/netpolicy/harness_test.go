@@ -72,7 +72,7 @@ func (n *tenant) start(settings Settings, refresh time.Duration) {
 	n.Cleanup(wg.Wait)
 	wg.Go(func() { caches.Run(n.Context()) })
 	wg.Go(func() {
-		newReconciler(api.Kube(), settings, delays, caches).run(n.Context(), slog.New(slog.NewTextHandler(n.Output(), nil)))
+		newReconciler(n.Context(), api.Kube(), settings, delays, caches).run(n.Context(), slog.New(slog.NewTextHandler(n.Output(), nil)))
 	})
 }
 

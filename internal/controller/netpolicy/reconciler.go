@@ -67,10 +67,10 @@ type watchedNamespace struct {
 // Run keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface, until ctx ends.
 func Run(ctx context.Context, client *kube.Clients, settings Settings, caches *reconcile.Caches, log *slog.Logger) {
 	delays := timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute, crdPoll: 30 * time.Second}
-	newReconciler(client, settings, delays, caches).run(ctx, log)
+	newReconciler(ctx, client, settings, delays, caches).run(ctx, log)
 }
 
-func newReconciler(client *kube.Clients, settings Settings, delays timing, caches *reconcile.Caches) *reconciler {
+func newReconciler(ctx context.Context, client *kube.Clients, settings Settings, delays timing, caches *reconcile.Caches) *reconciler {
 	return &reconciler{
 		kube: client, settings: settings, timing: delays, caches: caches,
 		policies: watch.NewDecodingInformer(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, decodePolicy, watch.Options[*networkPolicy]{
@@ -81,7 +81,7 @@ func newReconciler(client *kube.Clients, settings Settings, delays timing, cache
 		definitions: watch.NewDecodingInformer(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, decodeDefinition, watch.Options[*definition]{
 			Indexers: cache.TypedIndexers[*definition]{indexByUnderlayIPAM: underlayIPAMKeys},
 		}),
-		queue:   reconcile.NewQueue[string]("networkpolicies"),
+		queue:   reconcile.NewQueue[string](ctx, "networkpolicies"),
 		watched: map[string]*watchedNamespace{},
 	}
 }

@@ -93,7 +93,7 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 		return
 	}
 	p := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: surveyor, awaiting: map[string]bool{}}
-	queue := reconcile.NewQueue[struct{}]("awaited")
+	queue := reconcile.NewQueue[struct{}](ctx, "awaited")
 	defer queue.ShutDown()
 	track := func(e *holder.Endpoint, awaits bool) {
 		p.mu.Lock()

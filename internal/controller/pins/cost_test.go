@@ -211,7 +211,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))
 	apitest.Must[*v2beta1.SpiderIPPool](t)(apitest.CreatePool(t.Context(), fleet.Kinds(), pool.Name, pool.Spec))
 
-	h := NewIPAMClaimPinner(fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
+	h := NewIPAMClaimPinner(t.Context(), fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
 	h.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)

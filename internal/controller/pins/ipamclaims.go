@@ -56,9 +56,9 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 
 // NewIPAMClaimPinner returns an IPAMClaimPinner that serves until this controller loses the leadership.
 // [IPAMClaimPinner.Run] starts its informers.
-func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
+func NewIPAMClaimPinner(ctx context.Context, c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
-		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"), events: reconcile.NewLastingEvents(caches.Events),
+		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix](ctx, "ipamclaims"), events: reconcile.NewLastingEvents(caches.Events),
 		IPAMClaims: reconcile.NewSlimCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, (*ipamclaim.IPAMClaim).Slim, IPAMClaimIndexers()),
 		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },

@@ -109,7 +109,7 @@ func ownerKeyOf(pod *corev1.Pod) string {
 // Run replaces misplaced pods until ctx ends. It watches pods only while a pool is limited to some nodes, or a pod
 // still waits with the affinity for such a pool.
 func Run(ctx context.Context, c Config, log *slog.Logger) {
-	r := &reconciler{Config: c, log: log, queue: reconcile.NewQueue[string]("placement"), events: reconcile.NewLastingEvents(c.Caches.Events)}
+	r := &reconciler{Config: c, log: log, queue: reconcile.NewQueue[string](ctx, "placement"), events: reconcile.NewLastingEvents(c.Caches.Events)}
 	defer r.queue.ShutDown()
 	if !watch.WaitForCacheSync(ctx, c.Caches.Pools, c.Caches.Nodes) {
 		return

@@ -39,7 +39,7 @@ func runPacedPool(t *testing.T, play func(*pacedPool)) {
 			pools: watch.New[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList](nil, &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 				Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
 			}),
-			queue: reconcile.NewQueue[string](""), surveyor: survey.New(nil, identity.AddressKeepingRules{}),
+			queue: reconcile.NewQueue[string](t.Context(), ""), surveyor: survey.New(nil, identity.AddressKeepingRules{}),
 			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, dueSurveys: map[string]dueSurvey{},
 			writePacers: map[string]writePacer{}, addressesByPool: map[string]parsedPoolAddresses{},
 		}}

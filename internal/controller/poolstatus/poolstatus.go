@@ -156,7 +156,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		metrics:     metrics,
 		pools:       caches.Pools,
 		reservedIPs: caches.ReservedIPs,
-		queue:       reconcile.NewQueue[string]("pools"),
+		queue:       reconcile.NewQueue[string](ctx, "pools"),
 		log:         log,
 		surveyor:    surveyor,
 
@@ -164,8 +164,8 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		events:        caches.Events,
 		lastingEvents: reconcile.NewLastingEvents(caches.Events),
 
-		nodeNumberingQueue: reconcile.NewQueue[struct{}]("numbers"),
-		reservedQueue:      reconcile.NewQueue[string]("reservations"),
+		nodeNumberingQueue: reconcile.NewQueue[struct{}](ctx, "numbers"),
+		reservedQueue:      reconcile.NewQueue[string](ctx, "reservations"),
 		reservedDefaults:   NewDefaulter(kinds.ReservedIPs(), admission.ReservedIPDefaultsPatch),
 
 		lastStatusWrite: make(map[string]time.Time),

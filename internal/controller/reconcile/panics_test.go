@@ -27,7 +27,7 @@ func withGuard(t *testing.T) (context.Context, *panics.Guard) {
 func TestWorkerThatPanicsDropsItsKeyUntilItIsQueuedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, guard := withGuard(t)
-		queue := NewQueue[string]("test")
+		queue := NewQueue[string](t.Context(), "test")
 		seen := make(chan string)
 		go queue.RunWorkers(ctx, 1, slog.New(slog.DiscardHandler), func(_ context.Context, key string) (bool, error) {
 			if seen <- key; key == "bad" {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -42,15 +43,15 @@ type Queue[K comparable] struct {
 	limiter workqueue.TypedRateLimiter[K]
 }
 
-// NewQueue returns an empty queue. name identifies the queue in client-go's metrics. The queue has goroutines,
+// NewQueue returns an empty queue. name identifies the queue in the metrics of ctx. The queue has goroutines,
 // so the caller has to shut it down, even if it never runs its workers.
-func NewQueue[K comparable](name string) Queue[K] {
+func NewQueue[K comparable](ctx context.Context, name string) Queue[K] {
 	limiter := workqueue.NewTypedMaxOfRateLimiter(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[K](InitialRetryDelay, maxBackoff),
 		workqueue.NewTypedItemFastSlowRateLimiter[K](0, slowRetryDelay, maxFastRetries),
 	)
 	return Queue[K]{
-		TypedRateLimitingInterface: workqueue.NewTypedRateLimitingQueueWithConfig(limiter, workqueue.TypedRateLimitingQueueConfig[K]{Name: name}),
+		TypedRateLimitingInterface: workqueue.NewTypedRateLimitingQueueWithConfig(limiter, metrics.QueueConfig[K](ctx, name)),
 		name:                       name,
 		limiter:                    limiter,
 	}

@@ -47,7 +47,7 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 	if !watch.WaitForCacheSync(ctx, caches.Subnets, caches.Pools, caches.ReservedIPs) {
 		return
 	}
-	r := newReconciler(kinds, rules, metrics, caches)
+	r := newReconciler(ctx, kinds, rules, metrics, caches)
 	defer r.subnetQueue.ShutDown()
 	defer r.poolQueue.ShutDown()
 	err := errors.Join(
@@ -62,10 +62,10 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 	r.runWorkers(ctx, log)
 }
 
-func newReconciler(kinds *crds.Clients, rules admission.Rules, metrics *metrics.Cluster, caches *reconcile.Caches) *reconciler {
+func newReconciler(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metrics *metrics.Cluster, caches *reconcile.Caches) *reconciler {
 	return &reconciler{
 		Caches: caches, kinds: kinds, rules: rules, metrics: metrics, paces: map[string]pace{},
-		subnetQueue: reconcile.NewQueue[string]("subnets"), poolQueue: reconcile.NewQueue[string]("memberships"),
+		subnetQueue: reconcile.NewQueue[string](ctx, "subnets"), poolQueue: reconcile.NewQueue[string](ctx, "memberships"),
 	}
 }
 

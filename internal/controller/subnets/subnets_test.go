@@ -119,7 +119,7 @@ func startRecorder(t *testing.T, s *v2beta1.SpiderSubnet) *recorder {
 		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader("{}"))}, nil
 	})}
 	api := apitest.Must[*cluster.Client](t)(cluster.New(&rest.Config{QPS: -1}, client))
-	r.reconciler = newReconciler(api.Kinds(), admission.Rules{}, metrics.NewCluster(false), reconcile.NewCaches(t.Context(), api, 0))
+	r.reconciler = newReconciler(t.Context(), api.Kinds(), admission.Rules{}, metrics.NewCluster(false), reconcile.NewCaches(t.Context(), api, 0))
 	if err := r.Subnets.GetStore().Add(s); err != nil {
 		t.Fatal(err)
 	}
