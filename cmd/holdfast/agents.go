@@ -5,9 +5,13 @@ import (
 	"fmt"
 
 	"github.com/urfave/cli/v2"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
+
+// exitUnauthorized is the exit code on which the chart's job fails without starting another pod.
+const exitUnauthorized = 3
 
 func awaitAgentsCommand() *cli.Command {
 	return &cli.Command{
@@ -39,6 +43,9 @@ func runAwaitAgents(c *cli.Context) error {
 	silent, err := install.AwaitAgents(ctx, api, c.String("namespace"), func(reason string) {
 		fmt.Fprintln(c.App.Writer, reason)
 	})
+	if apierrors.IsUnauthorized(err) {
+		return cli.Exit(fmt.Sprintf("holdfast: %v: a later upgrade or rollback may have deleted this job's service account", err), exitUnauthorized)
+	}
 	if err != nil {
 		return err
 	}

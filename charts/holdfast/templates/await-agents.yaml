@@ -80,4 +80,9 @@ metadata:
   {{- toYaml $meta | nindent 2 }}
 spec:
   {{- $job | nindent 2 }}
+  # The job of a failed upgrade loses its account to the next one. No further pod could start without it.
+  podFailurePolicy:
+    rules:
+      - action: FailJob
+        onExitCodes: {operator: In, values: [3]}
 {{- end }}

@@ -15,19 +15,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// rolloutPollInterval is how often AwaitAgents polls the DaemonSets of the Helm release.
-const rolloutPollInterval = 2 * time.Second
+const (
+	// rolloutPollInterval is how often AwaitAgents polls the DaemonSets of the Helm release.
+	rolloutPollInterval = 2 * time.Second
+	// unauthorizedTimeout is how long AwaitAgents tries credentials that the API server rejects. A server that cannot
+	// look up a service account also rejects valid ones.
+	unauthorizedTimeout = 2 * time.Minute
+)
 
 // AwaitAgents waits until the pods of all Holdfast DaemonSets in a namespace are updated and ready, or until
 // ctx ends. It does not wait for unreachable nodes, and returns their names. It calls report with each new
-// reason for waiting.
+// reason for waiting. If the API server keeps rejecting the credentials, it returns that error.
 func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (unreachableNodes []string, err error) {
 	client, err := cluster.New(cluster.NewRESTConfig(api, "holdfast-await-agents"), nil)
 	if err != nil {
 		return nil, err
 	}
-	for last := ""; ; {
+	for last, accepted := "", time.Now(); ; {
 		unreachableNodes, reason, err := checkDaemonSetRollout(ctx, client.Kube(), namespace)
+		if !apierrors.IsUnauthorized(err) {
+			accepted = time.Now()
+		} else if time.Since(accepted) >= unauthorizedTimeout {
+			return nil, err
+		}
 		if err != nil {
 			reason = err.Error()
 		}
