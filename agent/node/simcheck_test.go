@@ -391,6 +391,9 @@ func (h *sim) agree() {
 			if pods := h.podsNamed(pin.Identity.Pod); len(pods) > 0 && (!h.wanted(pin.Identity.Pod) || !pods[0].sandbox.whole(pods[0]) || len(pods) > 1) {
 				continue // the collector judges it when the pod has started or ended
 			}
+			if lessee, leased := b.LesseeOf(pin.Addr); !exists && leased && h.wanted(pin.Identity.Pod) && h.mayStayLeased(lessee, pin.Addr) {
+				continue // No lessee is left to write the endpoint again, so the pin goes with the lease.
+			}
 			wanted := h.wanted(pin.Identity.Pod) || h.retains(pin.Identity.Pod)
 			if !named || !wanted {
 				h.fail("%s is pinned to %s, whose endpoint names %v, wanted %t", pin.Addr, pin.Identity, describe(e.Addresses), wanted)

@@ -3,12 +3,12 @@ package node
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
@@ -18,6 +18,12 @@ import (
 // Machines have IPAMClaims, of which some name an address from the start, and some when the machine's pod exists. A
 // claim may outlive its machine. The ipam-extensions generate some of the claims, and create them again after the
 // controller has deleted them.
+
+// simClaim is one of the claims that a machine has had under the same name.
+type simClaim struct {
+	machine *simMachine
+	uid     types.UID
+}
 
 func (h *sim) claim(m *simMachine) *ipamclaim.IPAMClaim {
 	return memapi.Get[*ipamclaim.IPAMClaim](h.api, "ipamclaims", simNamespace+"/"+m.claim)
@@ -121,7 +127,7 @@ func (h *sim) deleteClaim(m *simMachine) {
 		h.api.Remove("ipamclaims", simNamespace+"/"+m.claim)
 	}
 	for addr, of := range h.claimed {
-		if of == m {
+		if of.machine == m {
 			delete(h.claimed, addr)
 		}
 	}
@@ -135,7 +141,6 @@ func (h *sim) writeClaims(n *simNode) {
 
 // noteClaimed notes the addresses that are a claim's for certain: they are pinned to it, and no node leases them.
 func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
-	h.forgetObsoleteClaims()
 	for _, m := range h.machines {
 		claim := h.claim(m)
 		if claim == nil {
@@ -146,22 +151,22 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 			_, leased := b.LesseeOf(addr)
 			isKept := func(e lease.Endpoint) bool { return e.Has(addr) && e.Pod != m.name }
 			if pin, _ := b.PinAt(addr); !leased && pin.Holder() == ipamclaim.PinHolder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
-				h.claimed[addr] = m
+				h.claimed[addr] = simClaim{m, claim.UID}
 			}
 		}
 	}
 }
 
-// forgetObsoleteClaims drops the addresses of the claims that were deleted after their machines had left the network.
-func (h *sim) forgetObsoleteClaims() {
-	maps.DeleteFunc(h.claimed, func(_ netip.Addr, m *simMachine) bool { return m.moved && h.claim(m) == nil })
+// isObsolete reports whether a claim was deleted after its machine had left the network.
+func (h *sim) isObsolete(c simClaim) bool {
+	now := h.claim(c.machine)
+	return c.machine.moved && (now == nil || now.UID != c.uid)
 }
 
 // checkClaimed fails if a pod gets the address of another machine's claim. After a refused update, an ADD
 // removes the claim's pin before it sets the machine's. If a fault ends it there, only the controller sets the pin again.
 func (h *sim) checkClaimed(p *simPod, addr netip.Addr) {
-	h.forgetObsoleteClaims() // The controller may have deleted one within this step.
-	if m := h.claimed[addr]; m != nil && m != p.machine && !h.allows(claimBrieflyUnpinned, h.rate > 0) {
-		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, m.claim)
+	if c, ok := h.claimed[addr]; ok && c.machine != p.machine && !h.isObsolete(c) && !h.allows(claimBrieflyUnpinned, h.rate > 0) {
+		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, c.machine.claim)
 	}
 }

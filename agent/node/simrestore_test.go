@@ -260,9 +260,12 @@ func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 }
 
 // isOverriddenByEarlierPod reports whether a pod is back from the snapshot whose node still has another address for it than
-// the home of its identity. The same pod gets the same address again.
+// the home of its identity. The same pod gets the same address again. A pod without owner and labels gets any address.
 func (h *sim) isOverriddenByEarlierPod(at simPlace, home simHome) bool {
 	return slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool {
+		if p.back && p.restored && p.set == nil {
+			return true
+		}
 		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
 			isKept := e.State == lease.Retained || e.State == lease.Assigned // The DEL of its last sandbox may not have come.
 			return isKept && e.Owner == lease.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr

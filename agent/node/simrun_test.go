@@ -115,8 +115,8 @@ type sim struct {
 	machines []*simMachine
 	// subnets is nil unless the run plays subnets.
 	subnets *simSubnets
-	// claimed has the machine whose claim has an address.
-	claimed map[netip.Addr]*simMachine
+	// claimed has the claim that has an address.
+	claimed map[netip.Addr]simClaim
 	// uninjected is the name of a pod that the webhook will miss.
 	uninjected string
 	// undone is set if the last deletion of the pool storage was taken back. undoneInTerm counts the
@@ -210,7 +210,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		pods:   map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
 		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
 		blocks: map[string]lease.Block{}, every: map[string]*simPod{}, lastRecords: map[simRecorded][]byte{},
-		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
+		claimed: map[netip.Addr]simClaim{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
 	h.requested, h.promised = map[simPlace]simHome{}, map[netip.Addr]simPromise{}
