@@ -61,13 +61,13 @@ func TestSimulation(t *testing.T) {
 	seed, one := number(t, "SEED")
 	n, many := number(t, "SEEDS")
 	from, _ := number(t, "FROM")
-	first, of, inParent := simShare(t)
+	first, end, inParent := simShare(t)
 	switch {
 	case one:
 		playAll(t, []uint64{seed}, true, func(simFigures) {})
 	case inParent:
 		var mine []uint64
-		for s := first; s < from+n && len(mine) < simSeedsPerProcess; s += of {
+		for s := first; s < end; s++ {
 			mine = append(mine, s)
 		}
 		playAll(t, mine, false, func(f simFigures) {
@@ -252,15 +252,13 @@ func (h *sim) checkAtRest() {
 	h.inTurn(h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkPlacement, h.checkSubnetIsSettled)
 }
 
-// A worker plays every n-th seed, in a process of its own because a process
-// has one thread for it. Its parent passes its share by the environment, from
-// which seed on and how many seeds on from each to the next, and gets the figures
-// on lines that begin so. Where a seed fails, another process goes on behind it,
-// simFailures times at most.
+// A worker plays consecutive seeds, in a process of its own because a process has one thread for it. Its parent passes
+// the first seed and the one after the last by the environment, and gets the figures on lines that begin so. Where a
+// seed fails, another process goes on behind it, until simFailures have failed.
 const (
 	simShareVariable = "HOLDFAST_SIM_SHARE"
 	simFiguresLine   = "figures: "
-	simFailures      = 5
+	simFailures      = 10
 	// simSeedsPerProcess bounds what a process keeps of the runs that have ended.
 	simSeedsPerProcess = 20
 	// simMemoryDirectory takes the files that controllers replace at each poll of their Lease. On a disk, that is a
@@ -268,15 +266,15 @@ const (
 	simMemoryDirectory = "/dev/shm"
 )
 
-func simShare(t *testing.T) (first, of uint64, ok bool) {
+func simShare(t *testing.T) (first, end uint64, ok bool) {
 	text := os.Getenv(simShareVariable)
 	if text == "" {
 		return 0, 0, false
 	}
-	if _, err := fmt.Sscanf(text, "%d/%d", &first, &of); err != nil || of == 0 {
+	if _, err := fmt.Sscanf(text, "%d:%d", &first, &end); err != nil {
 		t.Fatalf("%s=%q", simShareVariable, text)
 	}
-	return first, of, true
+	return first, end, true
 }
 
 // playOnAllCores plays n seeds, the first of them from, and prints their figures.
@@ -286,13 +284,9 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 	}
 	workers := uint64(runtime.NumCPU())
 	figures := make(chan simFigures)
-	var group errgroup.Group
-	for i := range workers {
-		group.Go(func() error { return simWorker(t.Context(), from+i, workers, from+n, figures) })
-	}
 	result := make(chan error, 1)
 	go func() {
-		result <- group.Wait()
+		result <- playInProcesses(t.Context(), workers, from, from+n, figures)
 		close(figures)
 	}()
 	total, began := simFigures{Faults: map[string]int{}, firstSeeds: map[string]uint64{}}, time.Now()
@@ -310,23 +304,35 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 	fmt.Print(total.table(time.Since(began), workers, listExceptions(t)))
 }
 
-// simWorker plays each of-th seed from first on, up to the one before end.
-func simWorker(ctx context.Context, first, of, end uint64, figures chan<- simFigures) error {
-	var failures []error
-	for first < end && len(failures) < simFailures {
-		played, err := simStretch(ctx, first, of, figures)
-		if err != nil {
-			failures = append(failures, err)
-		}
-		first += max(played, 1) * of
+// playInProcesses gives the next seeds to whichever core is free, because a seed's number affects how long it takes.
+func playInProcesses(ctx context.Context, workers, from, end uint64, figures chan<- simFigures) error {
+	var group errgroup.Group
+	group.SetLimit(int(workers))
+	failures := make(chan error, simFailures+workers)
+	share := min(simSeedsPerProcess, (end-from+workers-1)/workers)
+	for first := from; first < end; first += share {
+		group.Go(func() error {
+			for next, end := first, min(first+share, end); next < end && len(failures) < simFailures; {
+				played, err := simStretch(ctx, next, end, figures)
+				if err != nil {
+					failures <- err
+				}
+				next += max(played, 1)
+			}
+			return nil
+		})
 	}
-	return errors.Join(failures...)
+	err := group.Wait()
+	for len(failures) > 0 {
+		err = errors.Join(err, <-failures)
+	}
+	return err
 }
 
 // simStretch plays some seeds in a process, until one fails, and returns how many.
-func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures) (played uint64, err error) {
+func simStretch(ctx context.Context, first, end uint64, figures chan<- simFigures) (played uint64, err error) {
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v", "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d/%d", simShareVariable, first, of))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d:%d", simShareVariable, first, end))
 	if unix.Access(simMemoryDirectory, unix.W_OK) == nil {
 		cmd.Env = append(cmd.Env, "TMPDIR="+simMemoryDirectory)
 	}
@@ -354,7 +360,7 @@ func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures
 		if err != nil { // io.EOF when the process has ended
 			const exitOfPanic = 2
 			if err = cmd.Wait(); cmd.ProcessState.ExitCode() == exitOfPanic {
-				return played + 1, fmt.Errorf("a panic has ended a run: play it again with: make sim SEED=%d", first+played*of)
+				return played + 1, fmt.Errorf("a panic has ended a run: play it again with: make sim SEED=%d", first+played)
 			}
 			return played, err
 		}
