@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -118,17 +119,35 @@ func (a *Agent) inheritAddressOfEarlierNode(ctx context.Context, r *lease.Reques
 // address nor is about to request it from this node. It uses quorum reads.
 func (a *Agent) isPinnedAddressUnneededHere(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
 	id := pin.Identity
-	at, err := a.Cluster.PodAt(ctx, id.Namespace, id.Pod)
+	pod, err := a.Cluster.Pod(ctx, id.Namespace, id.Pod)
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
 		return true, nil
 	case err != nil:
 		return false, err
-	case !at.Started:
+	}
+	at := cluster.PodAtOf(pod)
+	if !at.Started {
 		return at.Node != a.node.Name || at.UID == r.Owner.PodUID, nil
 	}
 	e, err := a.Cluster.Endpoint(ctx, id.Namespace, id.Pod)
-	return err == nil && keep.Decide(pin, "", keep.Facts{Pod: &keep.Pod{PodAt: at}, Endpoint: &e}) == keep.Released, cluster.IgnoreNotFound(err)
+	if err != nil {
+		return false, cluster.IgnoreNotFound(err)
+	}
+	isGivenUp := keep.Decide(pin, "", keep.Facts{Pod: &keep.Pod{PodAt: at}, Endpoint: &e}) == keep.Released
+	return isGivenUp || at.Node != a.node.Name && runsWithoutUnleasedAddress(pod, &e, pin.Addr), nil
+}
+
+// runsWithoutUnleasedAddress reports whether a running pod does not use an address that its endpoint lists and no node
+// leases, as after a start without Multus. An address from Holdfast is leased while a pod uses it. One from another
+// IPAM is not, and has no record of its network.
+func runsWithoutUnleasedAddress(pod *corev1.Pod, e *lease.Endpoint, addr netip.Addr) bool {
+	isFromHoldfast := slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool {
+		d, err := cluster.DecodeAddressConfig(a.Detail)
+		return a.Addr == addr && err == nil && d.Network != ""
+	})
+	reported := lease.Endpoint{Addresses: cluster.ReportedAddresses(pod)}
+	return isFromHoldfast && !reported.Has(addr) && !cluster.ReportsTooManyAddresses(pod)
 }
 
 // evictAddressesInFormerSubnets frees addresses that this node keeps for absent pods in its former subnets of

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // renumber gives the agent's Node another number.
@@ -68,4 +71,23 @@ func TestPodHasAnEventWhenItsKeptAddressIsInAFormerPart(t *testing.T) {
 	l.leaves(t, pod, nic)
 	l.evictAddressesInFormerSubnets() // The address is gone before the next pod asks.
 	l.awaitEvents(t, fmt.Sprintf("gets another address instead of %s: pool former-part gives node former-part the part 10.187.3.0/24", second))
+}
+
+func TestRunningPodLosesOnlyAnUnleasedAddressThatItCannotHave(t *testing.T) {
+	addr := netip.MustParseAddr("10.3.0.2")
+	for claim, c := range map[string]struct {
+		network, podIP string
+		want           bool
+	}{
+		"Holdfast gave it to an earlier pod":               {"rail", "10.244.0.5", true},
+		"it is from another IPAM, and the tenant hides it": {"", "10.244.0.5", false},
+		"the pod reports it":                               {"rail", addr.String(), false},
+	} {
+		pod := &corev1.Pod{Status: corev1.PodStatus{PodIP: c.podIP, PodIPs: []corev1.PodIP{{IP: c.podIP}}}}
+		detail := cluster.WithNetworkAndLink([]byte(`{"pool":"rail","prefix":"10.3.0.2/30"}`), c.network, "")
+		e := lease.Endpoint{Addresses: []lease.EndpointAddress{{Interface: "net1", Addr: addr, Detail: detail}}}
+		if got := runsWithoutUnleasedAddress(pod, &e, addr); got != c.want {
+			t.Errorf("%s: %t, want %t", claim, got, c.want)
+		}
+	}
 }

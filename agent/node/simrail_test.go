@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"net/netip"
 	"slices"
@@ -124,6 +125,33 @@ func (h *sim) releaseNICs(p *simPod) {
 		}
 	}
 	p.nics = nil
+}
+
+func TestScenarioOfPartOnAReplacedNode(t *testing.T) {
+	// The pod runs on another node without its rail, so its endpoint goes on listing the address.
+	runsElsewhere := func(others simTemplate, strand func(*simPod)) simScenario {
+		return simScenario{plays: simFeatures{parts: true, group: true}, script: func(h *sim) {
+			networks, n := simTemplate{"net1": simRail()}, h.nodeNamed("a")
+			maps.Copy(networks, others)
+			first := h.createWeb(networks)
+			h.runOn("a", first)
+			p := h.deletePod(first)
+			p.stranded = true
+			strand(p)
+			h.update(p, func(pod *corev1.Pod) { pod.Annotations = p.networks.annotations("") })
+			h.runOn("c", p)
+			h.api.Remove("nodes", n.name)
+			h.crash(n)
+			h.settle()
+			h.expect(h.pinAt(n.part()).Identity.Pod == p.name && !h.isLeased(n.part()), "the address is kept, and no node leases it")
+			h.runOn("a", h.createPod(simNamespace, "worker", simTemplate{"net1": simRail()}))
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"PodWithoutNetworksMakesWay":         runsElsewhere(nil, func(p *simPod) { p.attach(simTemplate{}) }),
+		"PodWithOnlyItsFirstNetworkMakesWay": runsElsewhere(inNet(false), func(p *simPod) { p.attach(inNet(false)) }),
+		"PodWithoutMultusMakesWay":           runsElsewhere(nil, func(p *simPod) { p.interfaces, p.withoutMultus = nil, true }),
+	})
 }
 
 func TestScenarioOfNICs(t *testing.T) {
