@@ -116,7 +116,8 @@ await_docker() {
 # daemon_starts fails if the dockerd that this script started has exited. It always succeeds if systemd starts
 # the daemon, because the script then has no pid to check.
 daemon_starts() {
-  [[ ! -f $DOCKERD_PID_FILE ]] || process_runs "$(cat "$DOCKERD_PID_FILE")" dockerd
+  # At first the process is still the shell, setsid or nohup, so any executable counts.
+  [[ ! -f $DOCKERD_PID_FILE ]] || process_runs "$(cat "$DOCKERD_PID_FILE")" ''
 }
 
 # may_set_resources succeeds if CAP_SYS_RESOURCE is in the bounding set (bit 24, see capabilities(7)).
