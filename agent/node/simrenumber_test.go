@@ -70,8 +70,8 @@ func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress, int
 		isCurrent := pod.Name == e.Pod || string(pod.UID) == e.PodUID
 		if isCurrent && cluster.HadSandbox(pod) {
 			r.RunningPodUID = string(pod.UID)
-		} else if p := h.every[string(pod.UID)]; isCurrent && p != nil && p.back && p.sandbox == nil {
-			delete(p.ranWith, a.Addr) // The restored pod has yet to start.
+		} else if p := h.every[string(pod.UID)]; isCurrent && p != nil {
+			delete(p.ranWith, a.Addr) // A restore has erased the kubelet's report.
 		}
 	}
 	h.logf("%s of %s is to be replaced", a.Addr, e.Pod)
