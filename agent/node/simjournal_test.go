@@ -26,6 +26,21 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.settle()
 			h.runOn("b", second)
 		}},
+		"ReplayWritesTheEndpointOfAnAddressThatOnlyItsPinHasKept": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			snapshot := h.api.Version()
+			h.runOn("a", p)
+			addr, n := p.addresses()[0], p.node
+			h.deletePod(p)
+			h.loseJournal(n)
+			h.boot(n)
+			h.drain()
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.Has(addr), "the endpoint is there before the first ADD")
+			h.runOn("b", h.pods[p.name])
+		}},
 		"StatefulSetsPodGetsNoAddressThatItsNetworkExcludes": {script: func(h *sim) {
 			h.restartWithItsAddressExcluded(h.createWeb(simTemplate{simFirst: simStorage()}))
 		}},

@@ -19,7 +19,7 @@ func (w *Writer) RewriteAfterEtcdRestore(ctx context.Context) error {
 	of := map[types.NamespacedName][]lease.Entry{}
 	for _, e := range w.Lessee.Entries() {
 		owned := e.State == lease.Assigned || e.State == lease.Retained
-		if e.Sticky && e.PoolKnown() && owned {
+		if e.Sticky && owned {
 			name := types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}
 			of[name] = append(of[name], e)
 		}
@@ -37,6 +37,10 @@ func (w *Writer) RewriteAfterEtcdRestore(ctx context.Context) error {
 // SpiderEndpoint. The next pod with that name may start on another node, which can find the addresses only
 // through the SpiderEndpoint.
 func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
+	if entries = slices.DeleteFunc(entries, func(e lease.Entry) bool { return !e.PoolKnown() }); len(entries) == 0 {
+		// A journal that was rebuilt from the pins knows less than any endpoint, and only replaces a missing one.
+		return w.restoreEndpointOfRetainedAddresses(ctx, name.Namespace, name.Name)
+	}
 	old, err := w.View.Endpoint(ctx, name.Namespace, name.Name)
 	if err != nil && cluster.IgnoreNotFound(err) != nil {
 		return err
