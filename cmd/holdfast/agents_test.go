@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -147,4 +148,15 @@ func TestNodeThatDoesNotAnswerIsNotAwaited(t *testing.T) {
 		t.Fatal(err)
 	}
 	await(true, "DaemonSet holdfast has no new pod that is ready on silent")
+}
+
+func TestChartsJobFailsOnTheExitCodeOfARejectedAccount(t *testing.T) {
+	manifest, err := exec.CommandContext(t.Context(), apitest.Program(t, "helm"), "template", "holdfast", "../../charts/holdfast",
+		"--kube-version", "1.37.0", "--show-only", "templates/await-agents.yaml").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, manifest)
+	}
+	if rule := fmt.Sprintf("onExitCodes: {operator: In, values: [%d]}", exitUnauthorized); !strings.Contains(string(manifest), rule) {
+		t.Errorf("the job lacks %q:\n%s", rule, manifest)
+	}
 }
