@@ -571,8 +571,8 @@
 //   - If a bare pod on another node was called db-0, a new StatefulSet's db-0 waits until the old pod's SpiderEndpoint
 //     has been garbage-collected.
 //   - If the pools of one IP version are deleted or disabled, a StatefulSet's pod starts with the kept addresses alone.
-//   - A kept address does not record its network if its node has lost the journal, or its pod never started. It stays
-//     on its interface until the pod is renumbered.
+//   - A kept address does not record its network if its node has lost the journal, its pod never started, or a restore
+//     of etcd has brought back only its pin. It stays on its interface until the pod is renumbered.
 //   - An agent may give a pod an address at the moment when its automatic pool drops it. The address returns to the
 //     pool within seconds, unless another pool has got it meanwhile. It still belongs to only one pod.
 //

@@ -41,6 +41,25 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.expect(e.Has(addr), "the endpoint is there before the first ADD")
 			h.runOn("b", h.pods[p.name])
 		}},
+		"AddressOfWhichARestoreBringsBackOnlyThePinStaysOnItsInterface": {plays: simFeatures{networks: true}, script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			addr, snapshot := p.addresses()[0], h.api.Version()
+			for h.api.At("spiderendpoints", snapshot)[simNamespace+"/"+p.name] != nil {
+				snapshot--
+			}
+			h.scale(h.sets[0], 0, 0)
+			h.deletePod(p)
+			h.inTurn(h.round, h.round)
+			h.expect(slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Cooling }), "the address is released, and still leased")
+			h.restoreEtcdTo(snapshot)
+			h.sets[0].template = simTemplate{simFirst: simStorage()}
+			next := h.deletePod(h.pods[p.name])
+			h.recover()
+			h.round()
+			h.runOn("b", next)
+			h.expect(next.uses(addr), "nothing shows that the network has changed")
+		}},
 		"StatefulSetsPodGetsNoAddressThatItsNetworkExcludes": {script: func(h *sim) {
 			h.restartWithItsAddressExcluded(h.createWeb(simTemplate{simFirst: simStorage()}))
 		}},

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -284,6 +285,21 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	}
 	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity() || h.lostRecords()+h.faults["StatefulSet pod taken over"] > 0) {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
+	}
+}
+
+// notePinsWithoutRecords notes the pins of a restored snapshot whose settings neither an endpoint nor a journal has.
+func (h *sim) notePinsWithoutRecords() {
+	for _, b := range h.storedBlocks() {
+		for _, pin := range b.Pins {
+			isRecord := func(e lease.Entry) bool {
+				return e.Addr == pin.Addr && e.PoolKnown() && e.Sticky && pin.Identity.Same(e.Identity())
+			}
+			isInJournal := slices.ContainsFunc(h.nodes, func(n *simNode) bool { return slices.ContainsFunc(n.disk.Entries(), isRecord) })
+			if e, _ := h.storedEndpoint(pin.Identity.Namespace, pin.Identity.Pod); !e.Has(pin.Addr) && !isInJournal {
+				h.linkless[pin.Addr] = pin.Identity.Pod
+			}
+		}
 	}
 }
 

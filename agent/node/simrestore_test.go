@@ -116,6 +116,7 @@ func (h *sim) restoreEtcdTo(then uint64) {
 	h.disconnectControllers()
 	h.undone = false
 	h.forgetPinsOfAbsentPods()
+	h.notePinsWithoutRecords()
 	clear(h.noted)
 	h.restoreSets()
 	h.restorePods()
@@ -263,7 +264,7 @@ func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 // the home of its identity. The same pod gets the same address again. A pod without owner and labels gets any address.
 func (h *sim) isOverriddenByEarlierPod(at simPlace, home simHome) bool {
 	return slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool {
-		if p.back && p.restored && p.set == nil {
+		if p.back && p.restored && !p.optedOut && p.set == nil {
 			return true
 		}
 		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {

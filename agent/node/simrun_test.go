@@ -145,7 +145,7 @@ type sim struct {
 	lastAnswers map[netip.Addr]simAnswered
 	// ranges are the keys of a former IPAM in all networks.
 	ranges ipamkeys.Ranges
-	// linkless has the identity that was answered with an address by a record without a link.
+	// linkless has the identity of each address whose record lacks the link, or of which a restore has left only the pin.
 	linkless map[netip.Addr]string
 	// lastRecords has what an endpoint has said last of each of its addresses.
 	lastRecords map[simRecorded][]byte
