@@ -517,6 +517,21 @@ func (h *sim) settle() {
 	h.agents()
 }
 
+// awaitLeakTimers lets an agent find that the pod of an unfinished placement is gone. No DEL follows the failed ADD
+// of a NIC, and the wait for a leaked address begins only when the agent hears of the deletion.
+func (h *sim) awaitLeakTimers() {
+	for _, n := range h.nodes {
+		if slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+			p := h.every[e.Owner.PodUID]
+			return e.State == lease.Placing && len(e.Sandboxes()) > 0 && p != nil && h.pods[p.name] != p
+		}) {
+			h.allOf(n)
+			h.pause(2 * time.Minute)
+			h.allOf(n)
+		}
+	}
+}
+
 // finishCoolDowns lets what the last DELs left come to its end: the unfinished placement
 // of a sandbox that is gone stays a minute for its pod.
 func (h *sim) finishCoolDowns() {
