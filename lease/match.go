@@ -107,6 +107,25 @@ func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
 	return a.asMatchCandidate()
 }
 
+// refreshDisputedLeases reads the block of each address that the journal rates otherwise than an endpoint of another
+// pod. The journal is the more recent source only while this node has the lease, and the cache may not show a
+// take-over yet.
+func (l *Lessee) refreshDisputedLeases(ctx context.Context, r *Request, ep *Endpoint, pools []Pool) error {
+	l.mu.Lock()
+	disputed := slices.DeleteFunc(slices.Clone(ep.Addresses), func(a EndpointAddress) bool {
+		e := l.entries[a.Addr]
+		return !isFamilyOfPools(pools, a.Addr) || e.State != Retained || e.Owner.PodUID == ep.PodUID ||
+			r.matchLevelOf(l.lastUseOfAddr(r, &a)) == r.matchLevelOf(a.asMatchCandidate())
+	})
+	l.mu.Unlock()
+	for _, a := range disputed {
+		if _, err := l.readBlock(ctx, BlockOf(a.Addr)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // mustKeep returns the error of [Request.MustKeep] for an address of the endpoint, unless a static address overrides it.
 func (r *Request) mustKeep(a *EndpointAddress) error {
 	isOverridden := r.OnlyChosen && !r.allowsAddr(a.Addr)

@@ -188,6 +188,9 @@ func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Po
 // node has written that: a pod there may have got other addresses than the journal knows.
 func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	ep, err := l.fetchEndpoint(ctx, r)
+	if err == nil {
+		err = l.refreshDisputedLeases(ctx, r, &ep, pools)
+	}
 	first, second := l.findRetainedAddr, l.findPinnedAddrInEndpoint
 	if ep.Node != "" && ep.Node != l.node.Name {
 		first, second = second, first

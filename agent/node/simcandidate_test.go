@@ -252,6 +252,21 @@ func TestScenarioOfCandidates(t *testing.T) {
 				h.expect(p.uses(static), "the pod has %s", static)
 			}
 		}},
+		"NodeThatHasNotHeardOfATakeOverGoesByTheEndpoint": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage(), "data": simNet()})
+			h.runOn("a", p)
+			kept := p.sandbox.addrs["data"][0]
+			moveUnheard := func(node string, networks simTemplate) {
+				p.set.template = networks
+				p = h.deletePod(p)
+				h.bind(p, h.nodeNamed(node))
+				h.serve()
+				h.allOf(p.node)
+			}
+			moveUnheard("b", simTemplate{simFirst: simStorage(), "net1": simNet()})
+			moveUnheard("a", inNet(true))
+			h.expect(p.sandbox.addrs["net1"][0] == kept, "%s stays on the interface that had it last", kept)
+		}},
 		"ParkedAddressesOfTwoNetworksStayApart": {script: func(h *sim) {
 			h.putPool(simApps().pool4, simApps().subnet, "10.6.0.1-10.6.0.2")
 			h.scale(h.createWeb(simTemplate{simFirst: simApps()}).set, 0, 2)
