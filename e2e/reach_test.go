@@ -188,7 +188,25 @@ func (s *scenario) kubeProxy(mode string) (was string) {
 		_, err := s.cluster.Kubectl(s.ctx, "", append([]string{"--namespace", "kube-system"}, step...)...)
 		s.must(err)
 	}
+	s.awaitKubeProxyRules(mode)
 	return was
+}
+
+// awaitKubeProxyRules waits until kube-proxy has written the rules of a mode on every node. Its pod is ready before
+// that. Services then still work by the rules of the other mode, which kube-proxy removes before it writes its own.
+func (s *scenario) awaitKubeProxyRules(mode string) {
+	s.Helper()
+	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
+	s.must(err)
+	for _, n := range nodes.Items {
+		s.await(patience, "kube-proxy on "+n.Name+" has written its rules with "+mode, func(ctx context.Context) error {
+			_, err := s.cluster.OnNode(ctx, n.Name, `
+curl --silent --show-error --max-time 5 http://127.0.0.1:10249/proxyMode | grep -x `+mode+`
+curl --silent --show-error --max-time 5 http://127.0.0.1:10249/metrics |
+  grep '^kubeproxy_sync_proxy_rules_last_timestamp_seconds{ip_family="IPv4"} [1-9]' `)
+			return err
+		})
+	}
 }
 
 // traces returns the state that pods can leave on a node's network: links, routes, rules and
