@@ -69,9 +69,7 @@ func TestAgentsKilledAmidStartsAndStopsLoseNothing(t *testing.T) {
 // before it starts them again, which would make this a test of its patience.
 func (s *scenario) killAgents() {
 	s.Helper()
-	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
-	s.must(err)
-	for _, n := range nodes.Items {
+	for _, n := range s.nodes() {
 		s.await(patience, "the agent on "+n.Name+" is killed", func(ctx context.Context) error {
 			return s.cluster.KillAgent(ctx, n.Name)
 		})

@@ -196,9 +196,7 @@ func (s *scenario) kubeProxy(mode string) (was string) {
 // that. Services then still work by the rules of the other mode, which kube-proxy removes before it writes its own.
 func (s *scenario) awaitKubeProxyRules(mode string) {
 	s.Helper()
-	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
-	s.must(err)
-	for _, n := range nodes.Items {
+	for _, n := range s.nodes() {
 		s.await(patience, "kube-proxy on "+n.Name+" has written its rules with "+mode, func(ctx context.Context) error {
 			_, err := s.cluster.OnNode(ctx, n.Name, `
 curl --silent --show-error --max-time 5 http://127.0.0.1:10249/proxyMode | grep -x `+mode+`
@@ -214,10 +212,8 @@ curl --silent --show-error --max-time 5 http://127.0.0.1:10249/metrics |
 // belong to leases and not to pods.
 func (s *scenario) traces() map[string][]string {
 	s.Helper()
-	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
-	s.must(err)
 	traces := map[string][]string{}
-	for _, n := range nodes.Items {
+	for _, n := range s.nodes() {
 		printed, err := s.cluster.OnNode(s.ctx, n.Name, `
 ip -o link show | sed -E 's/^[0-9]+: ([^:]*):.*/link \1/'
 for family in -4 -6; do

@@ -192,6 +192,13 @@ func (s *scenario) kubectl(stdin string, args ...string) error {
 	return err
 }
 
+func (s *scenario) nodes() []corev1.Node {
+	s.Helper()
+	list, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
+	s.must(err)
+	return list.Items
+}
+
 // workers returns the names of the nodes without taints.
 func (s *scenario) workers() []string {
 	s.Helper()

@@ -8,8 +8,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // holdfast runs the program that operators run.
@@ -28,9 +26,7 @@ func (s *scenario) becomeSpiderpools() {
 	s.must(err)
 	s.holdfast("takeover", "--back")
 	s.must(s.kubectl("", "delete", "customresourcedefinition", "ipblocks.holdfast.dev", "--timeout", "1m"))
-	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
-	s.must(err)
-	for _, node := range nodes.Items {
+	for _, node := range s.nodes() {
 		_, err := s.cluster.OnNode(s.ctx, node.Name, "rm -rf /var/lib/holdfast/*")
 		s.must(err)
 	}

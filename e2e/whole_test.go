@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -22,17 +21,15 @@ func TestPodsOfBothNetworksReachNamesServicesAndPortsOfAllNodes(t *testing.T) {
 	s.deployment("default", 3, template("default", "", noAnnotations, spread, probed, hostPort(30782)))
 	pods := append(s.ready("lan", 3), s.ready("default", 3)...)
 
-	nodes, err := s.cluster.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
-	s.must(err)
 	var urls []string
 	for _, app := range []string{"lan", "default"} {
 		_, port := s.service(app, corev1.ServiceTypeNodePort, corev1.ServiceExternalTrafficPolicyCluster, map[string]string{"app": app})
 		urls = append(urls, "http://"+app, "http://"+app+"."+s.namespace+".svc.cluster.local")
-		for _, node := range nodes.Items {
+		for _, node := range s.nodes() {
 			urls = append(urls, "http://"+net.JoinHostPort(internalIP(&node), fmt.Sprint(port)))
 		}
 	}
-	for _, node := range nodes.Items {
+	for _, node := range s.nodes() {
 		urls = append(urls, "http://"+internalIP(&node)+":30781", "http://"+internalIP(&node)+":30782")
 	}
 	for _, pod := range pods {
