@@ -61,14 +61,11 @@ func TestPodsOnTheUnderlayReachEverything(t *testing.T) {
 	}
 	for _, mode := range modes {
 		s.kubeProxy(mode)
-		s.await(patience, "the node's kube-proxy knows the services", func(context.Context) error {
+		for _, node := range places[:2] {
 			for _, g := range goals[1:] {
-				if err := asks(places[0], g); err != nil {
-					return err
-				}
+				s.await(patience, "kube-proxy on "+node.name+" knows the services", func(context.Context) error { return asks(node, g) })
 			}
-			return nil
-		})
+		}
 		s.matrix("HTTP to web-0, kube-proxy with "+mode, places, goals)
 	}
 	s.removeWorkloads()
