@@ -61,11 +61,14 @@ func TestPodsOnTheUnderlayReachEverything(t *testing.T) {
 	}
 	for _, mode := range modes {
 		s.kubeProxy(mode)
-		for _, node := range places[:2] {
+		s.await(patience, "kube-proxy on both nodes knows the services", func(context.Context) error {
 			for _, g := range goals[1:] {
-				s.await(patience, "kube-proxy on "+node.name+" knows the services", func(context.Context) error { return asks(node, g) })
+				if err := cmp.Or(asks(places[0], g), asks(places[1], g)); err != nil {
+					return err
+				}
 			}
-		}
+			return nil
+		})
 		s.matrix("HTTP to web-0, kube-proxy with "+mode, places, goals)
 	}
 	s.removeWorkloads()
