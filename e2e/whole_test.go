@@ -21,15 +21,16 @@ func TestPodsOfBothNetworksReachNamesServicesAndPortsOfAllNodes(t *testing.T) {
 	s.deployment("default", 3, template("default", "", noAnnotations, spread, probed, hostPort(30782)))
 	pods := append(s.ready("lan", 3), s.ready("default", 3)...)
 
+	nodes := s.nodes()
 	var urls []string
 	for _, app := range []string{"lan", "default"} {
 		_, port := s.service(app, corev1.ServiceTypeNodePort, corev1.ServiceExternalTrafficPolicyCluster, map[string]string{"app": app})
 		urls = append(urls, "http://"+app, "http://"+app+"."+s.namespace+".svc.cluster.local")
-		for _, node := range s.nodes() {
+		for _, node := range nodes {
 			urls = append(urls, "http://"+net.JoinHostPort(internalIP(&node), fmt.Sprint(port)))
 		}
 	}
-	for _, node := range s.nodes() {
+	for _, node := range nodes {
 		urls = append(urls, "http://"+internalIP(&node)+":30781", "http://"+internalIP(&node)+":30782")
 	}
 	for _, pod := range pods {
