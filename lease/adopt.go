@@ -73,7 +73,9 @@ func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 			return err
 		}
 	}
-	err = l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error { return b.Pin(l.node.UID, e.Addr, id) })
+	if _, err = l.removePinOfOwnPod(ctx, e); err == nil {
+		err = l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error { return b.Pin(l.node.UID, e.Addr, id) })
+	}
 	refused := errors.Is(err, ErrNotLeased) || errors.Is(err, ErrNotPinned) || id.Validate() != nil
 	if err != nil && !refused {
 		return fmt.Errorf("pin %s, which its pod has already, for %s: %w", e.Addr, id, err)

@@ -70,6 +70,17 @@ func TestAdoptedPodLeavesItsAddressesToTheNextPodOfTheName(t *testing.T) {
 	}
 }
 
+func TestAdoptionReplacesThePinOfThePodItself(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		s := a.add(w.pod("web-0", a), adoptive4)
+		a.loseBlock(s.addrs[0], func(b *lease.Block) { b.Hold(s.addrs[0], singlePod(s.name)) })
+		a.wantReaffirm(true)
+		a.adopt(s)
+		a.wantAdopted(s)
+	})
+}
+
 // TestAdoptionSurvivesEveryFault plays one adoption again and again, each time with
 // another request or write of the disk failing. After a crash, another process goes on.
 func TestAdoptionSurvivesEveryFault(t *testing.T) {

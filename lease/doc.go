@@ -185,6 +185,8 @@
 //	                             the lessee: record a bearer, and the interface that has the address
 //	                             the lessee: replace the pin of an IPAMClaim by the pin of the identity
 //	                             that gets the address, in one update
+//	                             the lessee: mark and remove the pin of a single pod, before it pins
+//	                             the address that this pod uses to the pod's identity
 //	                             the node of the identity's pod: unmark it and record a bearer when
 //	                             taking over
 //	                             the node of a pod that asks for a static address: create it for

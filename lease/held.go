@@ -73,3 +73,23 @@ func (l *Lessee) claimHeldAddr(ctx context.Context, pod Identity, addr netip.Add
 	}
 	return got, err
 }
+
+// isOfPod reports whether the pin is that of the single pod which uses the address by a journal entry. A survey
+// writes such a pin if it finds the address without a lease.
+func (p *Pin) isOfPod(e *Entry) bool {
+	h := p.Holder()
+	return h.Kind == HolderPod && h.Namespace == e.Namespace && h.Name == e.PodName()
+}
+
+// removePinOfOwnPod makes way for the pin of an entry's identity, and reports whether there was a pin to remove.
+// Lease and journal keep the address until it is pinned again.
+func (l *Lessee) removePinOfOwnPod(ctx context.Context, e *Entry) (found bool, err error) {
+	l.mu.Lock()
+	pin, _ := l.cachedPin(e.Addr)
+	found = pin.isOfPod(e) && l.isLeasedToThisNode(e.Addr)
+	l.mu.Unlock()
+	if !found {
+		return false, nil
+	}
+	return true, l.removePins(ctx, []Pin{pin})
+}

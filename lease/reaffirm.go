@@ -12,7 +12,7 @@ import (
 // pod of an entry is still on this node.
 //
 // Reaffirm makes no request for an address whose cached block is correct, and one attempt for any other
-// address.
+// address. Only the removal of a pod's own pin is retried.
 func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed bool, err error) {
 	if l.Ready() != nil {
 		return false, nil // The node may have been fenced.
@@ -33,7 +33,7 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 // for. The caller holds l.mu.
 func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	pin, pinned := l.cachedPin(e.Addr)
-	pinnedToOther := pinned && !pin.Identity.Same(e.Identity()) && !pin.yieldsToUse()
+	pinnedToOther := pinned && !pin.Identity.Same(e.Identity()) && !pin.yieldsToUse() && !pin.isOfPod(e)
 	switch {
 	case !l.isLeasedToThisNode(e.Addr):
 		return false
@@ -43,24 +43,28 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	return pin.Identity == e.Identity() && !pin.needsRecordOfPod(e.podAsBearer())
 }
 
-// repairBlock makes a block agree with one journal entry. That can take two updates, because a node may change
-// a pin only if it has leased the address before.
+// repairBlock makes a block agree with one journal entry. That can take several updates, because a node may
+// change a pin only if it has leased the address before.
 func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err error) {
 	done, err := l.lockPins(ctx, e.Identity())
 	if err != nil {
 		return false, err
 	}
 	defer done()
-	if changed, err = l.updateTowardsEntry(ctx, e); !changed || err != nil {
+	if changed, err = l.updateTowardsEntry(ctx, e); err != nil {
 		return changed, err
 	}
 	l.mu.Lock()
 	matches := l.blockMatchesEntry(e)
 	l.mu.Unlock()
-	if !matches {
+	if matches {
+		return changed, nil
+	}
+	removed, err := l.removePinOfOwnPod(ctx, e)
+	if changed = changed || removed; changed && err == nil {
 		_, err = l.updateTowardsEntry(ctx, e)
 	}
-	return true, err
+	return changed, err
 }
 
 // updateTowardsEntry makes one update of a repair. It is not batched with other changes, because it may fail them

@@ -73,6 +73,63 @@ func TestReaffirmLeasesAndPinsWhatABlockHasLost(t *testing.T) {
 	})
 }
 
+func TestIdentityGetsItsPinBackFromItsOwnPod(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		web, vm := a.add(w.member("web-0", a), p), a.add(w.launch("vm", "launcher-1", a), p)
+		a.loseBlock(web.addrs[0], func(b *lease.Block) {
+			b.Hold(web.addrs[0], singlePod("web-0"))
+			b.Hold(vm.addrs[0], singlePod("launcher-1"))
+		})
+		a.wantReaffirm(true)
+		w.wantPinnedTo(web.addrs[0], web.identity())
+		w.wantPinnedTo(vm.addrs[0], vm.identity())
+		w.wantBearers(vm.addrs[0], false, vm)
+		w.costs(func() { a.wantReaffirm(false) })
+	})
+}
+
+func TestReplacementOfAPodsOwnPinGoesOnAfterEachRefusedUpdate(t *testing.T) {
+	for nth := 1; nth <= 4; nth++ {
+		history(t, func(w *world) {
+			a := w.node("a")
+			s := a.add(w.member("web-0", a), pool("p", 0, "10.0.0.1-10.0.0.9"))
+			a.loseBlock(s.addrs[0], func(b *lease.Block) { b.Hold(s.addrs[0], singlePod(s.name)) })
+			updates := 0
+			w.fault = func(c leasetest.Call) leasetest.Fault {
+				if c.Method == "PutBlock" {
+					if updates++; updates >= nth {
+						return leasetest.Fault{Kind: leasetest.Refused}
+					}
+				}
+				return leasetest.Fault{}
+			}
+			_, err := a.Reaffirm(w.Context(), everyPodLives)
+			w.wantErr(err, lease.ErrRefused)
+			w.fault = nil
+			a.wantReaffirm(true)
+			w.wantPinnedTo(s.addrs[0], s.identity())
+		})
+	}
+}
+
+func TestReaffirmLeavesThePinOfAnotherPodThatMayUseTheAddress(t *testing.T) {
+	namesake := singlePod("web-0")
+	namesake.Namespace = "elsewhere"
+	several := lease.Holder{Kind: lease.HolderSeveralPods, Namespace: namespace, Name: "web-0"}.Identity()
+	for _, other := range []lease.Identity{singlePod("front"), namesake, several} {
+		history(t, func(w *world) {
+			a := w.node("a")
+			at := a.add(w.member("web-0", a), pool("p", 0, "10.0.0.1-10.0.0.9")).addrs[0]
+			a.loseBlock(at, func(b *lease.Block) { b.Hold(at, other) })
+			a.wantReaffirm(true)
+			w.wantPinnedTo(at, other)
+			w.costs(func() { a.wantReaffirm(false) })
+		})
+	}
+}
+
 func TestReaffirmTakesNothingFromOthers(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

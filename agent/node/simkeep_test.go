@@ -265,6 +265,22 @@ func TestKeeping(t *testing.T) {
 			h.pause(6 * time.Minute)
 			h.expect(len(h.storedEndpoints()) == 0, "the endpoint is gone")
 		}},
+		"PodKeepsAnAddressThatASurveyPinnedAfterItsBlockWasDeleted": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			had := p.addresses()[0]
+			h.crash(p.node)
+			h.api.Remove("ipblocks", lease.Name(lease.BlockOf(had)))
+			h.api.Remove("spiderendpoints", p.endpoint())
+			h.putPool("storage", simStorage().subnet, had.String())
+			h.pause(simControllerDelay)
+			h.expect(h.pinAt(had).Holder().Kind == lease.HolderPod, "the survey has pinned the address to the single pod")
+			h.round()
+			h.expect(h.pinAt(had).Holder().Kind == lease.HolderPodName, "the address is pinned to the pod's name again")
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(p.uses(had), "the next pod has the address")
+		}},
 		"PodThatOptsOutStartsInAFullPool": {script: func(h *sim) {
 			h.putPool("storage", simStorage().subnet, addr.String())
 			p := h.createWeb(inStorage)
