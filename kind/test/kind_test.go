@@ -102,6 +102,30 @@ func TestSlowDownloadIsNotCutOff(t *testing.T) {
 	}
 }
 
+func TestMissingImagesAreBuiltAlthoughTheNodeImageExists(t *testing.T) {
+	newScripts(t, nil).run(t, `
+NGINX_IMAGE=missing-nginx NODE_IMAGE=present-node
+multus_image() { echo missing-multus:test; }
+image_of_files "$NODE_IMAGE" kind/image
+ensure_own_images
+docker rmi "$NODE_IMAGE" "$NGINX_IMAGE" "$(multus_image)"`)
+}
+
+func TestDownRemovesImagesThatAreBuiltOnEachOther(t *testing.T) {
+	printed := newScripts(t, nil).run(t, `
+source kind/down
+IMAGE_LABEL=dev.holdfast.chain
+count() { docker images --all --quiet --filter "label=$IMAGE_LABEL" | wc -l; }
+image_of_files chain-0 kind/image
+for i in {1..7}; do image_from "chain-$((i - 1))" "chain-$i" "$(mktemp -d)"; done
+before=$(count)
+remove_images
+echo "$before before, $(count) after"`)
+	if !strings.HasSuffix(printed, "\n8 before, 0 after\n") {
+		t.Error("eight images were not built and removed")
+	}
+}
+
 // scripts is a copy of kind/ whose build directory is empty.
 type scripts struct{ dir, registry string }
 
