@@ -221,7 +221,7 @@ func (a *Agent) explainIfTaken(ctx context.Context, r *lease.Request, addr netip
 	id, others := identityOfRequest(r), a.lessee.OfPod(r.Owner.PodUID)
 	pin, pinned := b.PinAt(addr)
 	isOwnPin := pinned && pin.Identity.Same(id)
-	if isOwnPin || slices.ContainsFunc(others, func(e lease.Entry) bool { return e.Sticky }) {
+	if isOwnPin {
 		r.Sticky = r.Sticky || !slices.ContainsFunc(others, func(e lease.Entry) bool { return !e.Sticky })
 	}
 	lessee, leased := b.LesseeOf(addr)

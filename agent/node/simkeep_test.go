@@ -255,6 +255,23 @@ func TestKeeping(t *testing.T) {
 			h.runOn("b", p)
 			h.expect(p.uses(had), "the pod has its address")
 		}},
+		"PodThatLosesItsOwnerBetweenTwoAddsKeepsBothAddresses": {plays: simFeatures{names: true},
+			before: func(h *sim) { h.sets[0].operator = true },
+			script: func(h *sim) {
+				p := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()})
+				h.bind(p, h.nodeNamed("a"))
+				h.lookAfter(p)
+				h.drain()
+				h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "only the first interface has an address")
+				p.orphan = true
+				h.update(p, func(pod *corev1.Pod) { pod.OwnerReferences = nil })
+				h.agents()
+				h.serve()
+				h.round()
+				h.expect(len(h.pinsOf(simNamespace, p.name)) == 2, "both addresses are pinned")
+				h.expect(len(h.published()) == 3, "the Services of both interfaces and of the pool publish the pod")
+				h.adoptOrphan(p)
+			}},
 		"EndpointLosesAnAddressWhosePinWentWithItsBlock": {script: func(h *sim) {
 			p := h.createWeb(inStorage)
 			h.runOn("a", p)
