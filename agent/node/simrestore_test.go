@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/policytest"
@@ -192,7 +193,7 @@ func (h *sim) restorePods() {
 		// The kubelet corrects a status that is older than its last report.
 		if pod.Status.PodIP == "" {
 			p.reported = nil
-		} else if p.reported == nil {
+		} else {
 			p.reported = &simSandbox{}
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
@@ -384,6 +385,20 @@ func TestScenarioOfRestores(t *testing.T) {
 	playScenarios(t, map[string]simScenario{
 		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedFirst": missedDel("a", "b"),
 		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedLast":  missedDel("b", "a"),
+		"KubeletCorrectsAStatusFromBetweenTwoSandboxes": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			h.kill(p)
+			h.report(p)
+			snapshot := h.api.Version()
+			h.serve()
+			h.settle()
+			h.restoreEtcdTo(snapshot)
+			h.expect(p.sandbox.whole(p) && !cluster.PodAtOf(h.objectOf(p)).Started, "the status lacks the pod's sandbox")
+			h.recover()
+			h.kubelets()
+			h.expect(cluster.PodAtOf(h.objectOf(p)).Started, "the status shows the sandbox again")
+		}},
 		"AddressOfANodeThatWasRemovedAfterTheSnapshotStaysWithItsNextPod": {script: func(h *sim) {
 			first := h.createPod(simNamespace, "first", simTemplate{simFirst: simStorage()})
 			h.runOn("a", first)
