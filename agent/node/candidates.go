@@ -37,10 +37,10 @@ type addition struct {
 	// static is empty if an annotation is invalid, which the selection reports.
 	static []selection.StaticAddress
 
-	// These facts are gathered in each round. requested has the addresses that an export or a backup names for any
-	// interface, and earlier those that this interface had.
-	requested, earlier []lease.EndpointAddress
-	renumbering        []renumber.Request
+	// These facts are gathered in each round. listed has the addresses of the pod's endpoint, requested those that an
+	// export or a backup names for any interface, and earlier those that this interface had.
+	listed, requested, earlier []lease.EndpointAddress
+	renumbering                []renumber.Request
 
 	// These fields are the choice of a round. selected is the zero value if poolsErr is set.
 	in       selection.Input

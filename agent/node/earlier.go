@@ -103,7 +103,7 @@ func (a *Agent) findRequestedAddresses(ctx context.Context, x *addition) error {
 		return nil
 	}
 	e, err := a.lessee.ReadEndpoint(ctx, x.bare)
-	x.requested = nil
+	x.listed, x.requested = e.Addresses, nil
 	if awaited := a.endpointView.Awaited(e.Namespace, e.Pod); e.Version == awaited.Version || e.PodUID == x.bare.Owner.PodUID {
 		x.requested = awaited.Addresses
 	}

@@ -50,7 +50,7 @@ func (a *Agent) pendingRenumberRequests(r *lease.Request) (requests []renumber.R
 }
 
 // chooseReplacements decides which addresses the interface replaces, and from which pools. An address that is to be
-// replaced never goes to another interface in place of a new one.
+// replaced never goes to another interface in place of a new one, and no other interface's address takes its place.
 func (x *addition) chooseReplacements() {
 	x.in, x.due = x.given, nil
 	n := &x.in.Renumbering
@@ -60,6 +60,9 @@ func (x *addition) chooseReplacements() {
 		n.LastResort = append(n.LastResort, addr)
 		_, hasItsInterface := x.in.Networks()[request.Interface]
 		_, hasStatic := x.staticInPlaceOf(addr)
+		if !hasStatic {
+			n.Refused = append(n.Refused, x.addressesListedBeside(&request)...)
+		}
 		switch {
 		case !isNewStart(x.pod, &request):
 		case x.isRequestForInterface(&request):
@@ -77,6 +80,23 @@ func (x *addition) chooseReplacements() {
 	if n.Replacing {
 		n.Refused = append(n.Refused, others...)
 	}
+}
+
+// addressesListedBeside returns the endpoint's other addresses of the same IP version, as long as it lists the address of
+// a request on this interface. A replacement would have displaced that address, so they belong to other interfaces.
+func (x *addition) addressesListedBeside(request *renumber.Request) (others []netip.Addr) {
+	isInPlace := func(a lease.EndpointAddress) bool {
+		return a.Addr == request.Address && x.pod.InterfaceNameAfterMigration(a.Interface) == x.q.Interface
+	}
+	if !slices.ContainsFunc(x.listed, isInPlace) || selection.KnownAndDifferent(request.Network, x.q.Network) {
+		return nil
+	}
+	for _, a := range x.listed {
+		if a.Addr != request.Address && a.Addr.Is4() == request.Address.Is4() {
+			others = append(others, a.Addr)
+		}
+	}
+	return others
 }
 
 // obstacleTo says why an address cannot be replaced, or returns an empty string.

@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -298,6 +299,32 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.renumberAll(p, "next")
 			h.runOn("b", h.deletePod(p))
 		}},
+		"RenumberedInterfaceTakesNoAddressOfALostOne": {script: func(h *sim) {
+			p, _ := h.renumberAndDropSecondInterface()
+			h.runOn("b", p)
+			h.expect(p.uses(addr("10.0.1.1")), "net1 gets a new address of the requested pool")
+		}},
+		"InterfaceThatCannotBeRenumberedTakesNoAddressOfALostOne": {script: func(h *sim) {
+			p, had := h.renumberAndDropSecondInterface()
+			full := h.pool("next").DeepCopy()
+			full.Spec.ExcludeIPs = full.Spec.IPs
+			h.api.Put("spiderippools", full)
+			h.runOn("b", p)
+			h.expect(p.uses(had), "net1 keeps its own address")
+		}},
+		"RequestToRenumberGivesAMigratingGuestNoAddressOfALostInterface": {plays: simFeatures{machines: true}, script: func(h *sim) {
+			m := h.machine("vm0")
+			m.template = simTemplate{"net1": simNet(), "net2": simNet()}
+			h.startMachine(m)
+			source := h.livePods(m)[0]
+			h.runOn("a", source)
+			had := h.renumberInterface(source, "net1", "")
+			m.template = simTemplate{"net1": simNet()}
+			h.migrate(m)
+			target := h.livePods(m)[1]
+			h.runOn("b", target)
+			h.expect(target.uses(had), "net1 keeps the guest's address")
+		}},
 		"InterfaceThatCannotBeRenumberedKeepsItsOwnAddress": {script: func(h *sim) {
 			h.putPool("next", simNet().subnet, "10.0.1.1")
 			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
@@ -309,4 +336,24 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.expect(p.uses(had) && p.uses(addr("10.0.1.1")), "only net1 is renumbered")
 		}},
 	})
+}
+
+// renumberInterface requests another IPv4 address for one interface, and returns the present one.
+func (h *sim) renumberInterface(p *simPod, ifname, into string) netip.Addr {
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	i := slices.IndexFunc(e.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == ifname && a.Addr.Is4() })
+	h.expect(h.requestRenumbering(&e, e.Addresses[i], into), "the request is stored")
+	h.round()
+	return e.Addresses[i].Addr
+}
+
+// renumberAndDropSecondInterface runs a pod with two interfaces in one network, and renumbers the first into the pool
+// "next". It returns the next pod, which has only that interface, and the old address.
+func (h *sim) renumberAndDropSecondInterface() (next *simPod, had netip.Addr) {
+	h.putPool("next", simNet().subnet, "10.0.1.1")
+	p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
+	h.runOn("a", p)
+	had = h.renumberInterface(p, "net1", "next")
+	p.set.template = simTemplate{"net1": simNet()}
+	return h.deletePod(p), had
 }
