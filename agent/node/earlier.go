@@ -218,11 +218,11 @@ func (a *Agent) explainIfTaken(ctx context.Context, r *lease.Request, addr netip
 	if err != nil {
 		return "", cluster.IgnoreNotFound(err)
 	}
-	id, others := identityOfRequest(r), a.lessee.OfPod(r.Owner.PodUID)
+	id := identityOfRequest(r)
 	pin, pinned := b.PinAt(addr)
 	isOwnPin := pinned && pin.Identity.Same(id)
 	if isOwnPin {
-		r.Sticky = r.Sticky || !slices.ContainsFunc(others, func(e lease.Entry) bool { return !e.Sticky })
+		r.Sticky = r.Sticky || !slices.ContainsFunc(a.lessee.OfPod(r.Owner.PodUID), func(e lease.Entry) bool { return !e.Sticky })
 	}
 	lessee, leased := b.LesseeOf(addr)
 	switch {
