@@ -50,7 +50,8 @@ func (a *Agent) pendingRenumberRequests(r *lease.Request) (requests []renumber.R
 }
 
 // chooseReplacements decides which addresses the interface replaces, and from which pools. An address that is to be
-// replaced never goes to another interface in place of a new one, and no other interface's address takes its place.
+// replaced never goes to another interface in place of a new one. While the pod has the interface of that address, no
+// other interface's address takes its place.
 func (x *addition) chooseReplacements() {
 	x.in, x.due = x.given, nil
 	n := &x.in.Renumbering

@@ -313,17 +313,32 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.expect(p.uses(had), "net1 keeps its own address")
 		}},
 		"RequestToRenumberGivesAMigratingGuestNoAddressOfALostInterface": {plays: simFeatures{machines: true}, script: func(h *sim) {
-			m := h.machine("vm0")
-			m.template = simTemplate{"net1": simNet(), "net2": simNet()}
-			h.startMachine(m)
-			source := h.livePods(m)[0]
-			h.runOn("a", source)
-			had := h.renumberInterface(source, "net1", "")
-			m.template = simTemplate{"net1": simNet()}
-			h.migrate(m)
-			target := h.livePods(m)[1]
-			h.runOn("b", target)
-			h.expect(target.uses(had), "net1 keeps the guest's address")
+			h.migrateWithRequestToRenumber(simTemplate{"net1": simNet()})
+		}},
+		"RequestToRenumberFollowsAnInterfaceThatKubeVirtRenames": {plays: simFeatures{machines: true}, script: func(h *sim) {
+			h.migrateWithRequestToRenumber(withHashedNames(simTemplate{"net1": simNet()}))
+		}},
+		"RenumberingFollowsItsNetworkToAnotherInterface": {script: func(h *sim) {
+			h.putPool("next", simNet().subnet, "10.0.1.1")
+			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simStorage()})
+			h.runOn("a", p)
+			had := p.sandbox.addrs["net2"][0]
+			h.renumberInterface(p, "net1", "next")
+			p.set.template = simTemplate{"net1": simStorage(), "net2": simNet()}
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(p.uses(had) && p.uses(addr("10.0.1.1")), "only the requested address changes")
+		}},
+		"RenumberedInterfaceGetsItsStaticAddressFromALostOne": {script: func(h *sim) {
+			p := h.createWeb(simTemplate{"net1": simStorage(), "net2": simStorage()})
+			h.runOn("a", p)
+			static := p.sandbox.addrs["net2"][0]
+			h.renumberInterface(p, "net1", "")
+			p.set.template = simTemplate{"net1": simStorage()}
+			h.ranges = ipamkeys.Ranges{{Key: `"addresses"`, First: static, Last: static}}
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(p.uses(static), "net1 has the static address")
 		}},
 		"InterfaceThatCannotBeRenumberedKeepsItsOwnAddress": {script: func(h *sim) {
 			h.putPool("next", simNet().subnet, "10.0.1.1")
@@ -356,4 +371,20 @@ func (h *sim) renumberAndDropSecondInterface() (next *simPod, had netip.Addr) {
 	had = h.renumberInterface(p, "net1", "next")
 	p.set.template = simTemplate{"net1": simNet()}
 	return h.deletePod(p), had
+}
+
+// migrateWithRequestToRenumber runs a virtual machine with two interfaces in one network, and requests another address
+// for the first. It expects that the guest keeps the old one in a migration to a pod with the networks next.
+func (h *sim) migrateWithRequestToRenumber(next simTemplate) {
+	m := h.machine("vm0")
+	m.template = simTemplate{"net1": simNet(), "net2": simNet()}
+	h.startMachine(m)
+	source := h.livePods(m)[0]
+	h.runOn("a", source)
+	had := h.renumberInterface(source, "net1", "")
+	m.template = next
+	h.migrate(m)
+	target := h.livePods(m)[1]
+	h.runOn("b", target)
+	h.expect(target.uses(had), "the guest keeps its address")
 }
