@@ -159,7 +159,8 @@
 //
 // An address of an identity belongs to a network, which journal and endpoint record in its
 // detail. The caller says how well each address matches an interface ([Request.Match]), and the
-// interface gets the best one that no other interface of the pod has (match.go). If an interface
+// interface gets the best one that no other interface of the pod has (match.go). Of equally good
+// addresses that one pod had together, every node takes the one that the endpoint lists first. If an interface
 // gets another address, the endpoint goes on naming the old one under another interface name
 // ([Park]) until the pod has started, because a later interface may ask for it. A pod that runs
 // without an address has sent no ADD for it, so its agent removes the address from the endpoint,

@@ -107,6 +107,31 @@ func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
 	return a.asMatchCandidate()
 }
 
+// isTie reports whether several addresses of the endpoint have the rating match, and the journal does not show that
+// one of them was used by a later pod than the others. An interface's own address is in no tie.
+func (l *Lessee) isTie(r *Request, ep *Endpoint, pools []Pool, match Match) bool {
+	if match == SamePlace {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	equals, lastPods := l.matchingAddrs(r, ep.Addresses, pools, match), map[string]bool{}
+	for _, a := range equals {
+		if e := l.entries[a.Addr]; e.Sticky && e.Identity().Same(r.identity()) && !e.Prepared() {
+			lastPods[e.Owner.PodUID] = true
+		}
+	}
+	return len(equals) > 1 && len(lastPods) <= 1
+}
+
+// matchingAddrs returns the addresses of the pools' IP family that the requested interface may get, and that have the
+// rating match. The caller holds l.mu.
+func (l *Lessee) matchingAddrs(r *Request, list []EndpointAddress, pools []Pool, match Match) []EndpointAddress {
+	return slices.DeleteFunc(slices.Clone(list), func(a EndpointAddress) bool {
+		return !isFamilyOfPools(pools, a.Addr) || !l.isAllowedAtMatchLevel(r, l.lastUseOfAddr(r, &a), match)
+	})
+}
+
 // refreshDisputedLeases reads the block of each address that the journal rates otherwise than an endpoint of another
 // pod. The journal is the more recent source only while this node has the lease, and the cache may not show a
 // take-over yet.

@@ -185,17 +185,19 @@ func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Po
 
 // findBestPinnedAddr looks among the pod's pinned addresses of one IP family for the address that suits the
 // requested interface best. The journal goes before the endpoint, which is written in the background, unless another
-// node has written that: a pod there may have got other addresses than the journal knows.
+// node has written that: a pod there may have got other addresses than the journal knows. The endpoint's order also
+// breaks a tie, so that every node makes the same choice until that is recorded.
 func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err == nil {
 		err = l.refreshDisputedLeases(ctx, r, &ep, pools)
 	}
-	first, second := l.findRetainedAddr, l.findPinnedAddrInEndpoint
-	if ep.Node != "" && ep.Node != l.node.Name {
-		first, second = second, first
-	}
+	isFromOtherNode := ep.Node != "" && ep.Node != l.node.Name
 	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
+		first, second := l.findRetainedAddr, l.findPinnedAddrInEndpoint
+		if isFromOtherNode || l.isTie(r, &ep, pools, match) {
+			first, second = second, first
+		}
 		if e, ok, err = first(ctx, r, pools, match); !ok && err == nil {
 			e, ok, err = second(ctx, r, pools, match)
 		}
@@ -312,9 +314,7 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 		return Entry{}, false, err
 	}
 	l.mu.Lock()
-	offered := slices.DeleteFunc(slices.Concat(r.missingFromEndpoint, ep.Addresses, l.movedAddrsOf(r.Owner, &ep)), func(a EndpointAddress) bool {
-		return !isFamilyOfPools(pools, a.Addr) || !l.isAllowedAtMatchLevel(r, l.lastUseOfAddr(r, &a), match)
-	})
+	offered := l.matchingAddrs(r, slices.Concat(r.missingFromEndpoint, ep.Addresses, l.movedAddrsOf(r.Owner, &ep)), pools, match)
 	l.mu.Unlock()
 	for _, a := range offered {
 		if lost, err := l.isLostByMove(ctx, &ep, r, &a); err != nil {
