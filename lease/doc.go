@@ -542,6 +542,7 @@
 //   - After any restore, a kept address can be lost if no pod runs with it, or if the pod's networks or its
 //     IPAMClaim have changed since the snapshot. A pod that ends before the agents have recovered does not protect its
 //     address from a node that has missed the DEL of an earlier one: only the nodes' clocks could order the two.
+//     Nor does it protect its address from a node that still retains a replaced one: the last replay writes the endpoint.
 //   - The StatefulSet is deleted before a controller has noted its retention in the endpoints, and that controller
 //     ends or misses the deletion.
 //   - A deletion with --cascade=orphan is noticed by the controller, or by the agent of a pod that runs. If neither
