@@ -108,20 +108,26 @@ func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
 }
 
 // isTie reports whether several addresses of the endpoint have the rating match, and the journal does not show that
-// one of them was used by a later pod than the others. An interface's own address is in no tie.
+// one of them was used by a later pod than the first. An interface's own address is in no tie.
 func (l *Lessee) isTie(r *Request, ep *Endpoint, pools []Pool, match Match) bool {
 	if match == SamePlace {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	equals, lastPods := l.matchingAddrs(r, ep.Addresses, pools, match), map[string]bool{}
+	equals := l.matchingAddrs(r, ep.Addresses, pools, match)
+	var first, last Entry
 	for _, a := range equals {
 		if e := l.entries[a.Addr]; e.Sticky && e.Identity().Same(r.identity()) && !e.Prepared() {
-			lastPods[e.Owner.PodUID] = true
+			if !first.Addr.IsValid() {
+				first = e
+			}
+			if enteredStateLater(&e, &last) {
+				last = e
+			}
 		}
 	}
-	return len(equals) > 1 && len(lastPods) <= 1
+	return len(equals) > 1 && first.Owner.PodUID == last.Owner.PodUID
 }
 
 // matchingAddrs returns the addresses of the pools' IP family that the requested interface may get, and that have the

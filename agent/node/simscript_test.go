@@ -116,6 +116,19 @@ func (h *sim) runOn(node string, pods ...*simPod) {
 	}
 }
 
+// startUnnoticed starts a pod on a node, and returns before the background write of its endpoint, and before any other
+// node has heard of it.
+func (h *sim) startUnnoticed(p *simPod, node string) *simPod {
+	h.bind(p, h.nodeNamed(node))
+	h.allOf(p.node)
+	for range p.interfaces {
+		h.lookAfter(p)
+		h.drain()
+	}
+	h.expect(p.sandbox.whole(p), "%s starts", p.name)
+	return p
+}
+
 // deletePod ends a pod, and returns its successor before that has a node.
 func (h *sim) deletePod(p *simPod) *simPod {
 	h.leave(p)

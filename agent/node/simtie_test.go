@@ -27,6 +27,28 @@ func TestScenarioOfEqualAddresses(t *testing.T) {
 			h.expect(p.uses(had), "the pod has the address of its predecessor")
 		}},
 	}
+	for way, nodes := range map[string][2]string{"AndThePodLeaves": {"a", "b"}, "AndThePodReturns": {"b", "a"}} {
+		scenarios["LaterPodHadTwoOfThree"+way] = simScenario{script: func(h *sim) {
+			p := h.createWeb(simTemplate{"net2": simNet(), "net3": simNet(), "net4": simNet()})
+			h.runOn("a", p)
+			p.set.template = simTemplate{"net3": simNet(), "net4": simNet(), "unstarted": simStorage()}
+			p = h.deletePod(p)
+			h.bind(p, h.nodeNamed("a"))
+			h.allOf(p.node)
+			for range len(p.interfaces) - 1 {
+				h.pause(time.Second)
+				h.lookAfter(p)
+				h.drain()
+			}
+			h.writeEndpoints(p.node)
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.PodUID == p.uid && len(e.Of("net2")) > 0, "the endpoint has the addresses of both pods: %+v", e)
+			p = h.replaceUnrecorded(p, nodes[0], simTemplate{"net1": simNet()})
+			had := p.sandbox.addrs["net1"][0]
+			p = h.replaceUnrecorded(p, nodes[1], simTemplate{"net1": simNet()})
+			h.expect(p.uses(had), "the pod keeps %s", had)
+		}}
+	}
 	for change, networks := range changes {
 		for way, nodes := range map[string][2]string{"AndThePodLeaves": {"a", "b"}, "AndThePodReturns": {"b", "a"}} {
 			scenarios[change+way] = simScenario{script: func(h *sim) {
@@ -51,13 +73,5 @@ func (h *sim) runWithEqualAddresses() *simPod {
 func (h *sim) replaceUnrecorded(p *simPod, node string, networks simTemplate) *simPod {
 	p.set.template = networks
 	h.pause(time.Second)
-	p = h.deletePod(p)
-	h.bind(p, h.nodeNamed(node))
-	h.allOf(p.node)
-	for range p.interfaces {
-		h.lookAfter(p)
-		h.drain()
-	}
-	h.expect(p.sandbox.whole(p), "%s starts", p.name)
-	return p
+	return h.startUnnoticed(h.deletePod(p), node)
 }
