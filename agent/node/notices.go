@@ -95,8 +95,11 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 	var kept []netip.Addr
 	for i := range s.addresses {
 		e := &s.addresses[i]
+		if !e.Sticky || e.BelongsToVirtualMachine() {
+			continue
+		}
 		stored, err := cluster.DecodeAddressConfig(e.Detail)
-		if err != nil || !e.Sticky || e.BelongsToVirtualMachine() {
+		if err != nil {
 			continue
 		}
 		if pool := poolOf(e.Addr, stored.Pool); !s.podRequestAllowsPool(pool, e.Addr.Is4()) {
