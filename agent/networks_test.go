@@ -260,6 +260,7 @@ func (w *workload) upgrade(p *instance, inEntries bool) {
 		w.must(json.Unmarshal(detail, &fields))
 		delete(fields, "network")
 		delete(fields, "link")
+		delete(fields, "podOrder")
 		return apitest.Must[[]byte](w.T)(json.Marshal(fields))
 	}
 	p.on.end()

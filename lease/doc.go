@@ -430,6 +430,10 @@
 //     restored state has for another identity is older, and goes. An address that was free
 //     goes back to the identity that has it by the restored state.
 //
+// The caller then replays the journal into the endpoints. A node may still have an address that another node has
+// replaced, so journal and endpoint record with each address the last pod that got it, by the API server's time of its
+// creation. The address of the later pod stays, whichever node replays last.
+//
 // Until every node has had the time for this, no ADD is answered, and neither the collector
 // nor the fencer runs. The journal alone is no evidence meanwhile: a pod that it knows may be
 // back from the snapshot, and its address may be another pod's since.
@@ -530,7 +534,8 @@
 //     are not known to be full, returns [ErrSearching], and the next claim continues
 //     from there.
 //   - Clocks. The wall clock decides how long addresses cool down, and no other
-//     stored state depends on it. If the clock jumps backwards, they cool down for longer.
+//     stored state depends on it. If the clock jumps backwards, they cool down for longer. If that of the API server
+//     does so between two pods of one name, a restore of etcd may bring back the address of the earlier pod.
 //
 // # Further exceptions to the promises
 //
@@ -540,9 +545,9 @@
 // A kept address can be lost:
 //
 //   - After any restore, a kept address can be lost if no pod runs with it, or if the pod's networks or its
-//     IPAMClaim have changed since the snapshot. A pod that ends before the agents have recovered does not protect its
-//     address from a node that has missed the DEL of an earlier one: only the nodes' clocks could order the two.
-//     Nor does it protect its address from a node that still retains a replaced one: the last replay writes the endpoint.
+//     IPAMClaim have changed since the snapshot. Of two journals with different addresses for one interface, the last replay
+//     wins if the pod of one is not recorded, as by an earlier release or after the loss of a journal. A pod that an
+//     earlier restore has brought back counts as earlier than the pods that had followed it.
 //   - The StatefulSet is deleted before a controller has noted its retention in the endpoints, and that controller
 //     ends or misses the deletion.
 //   - A deletion with --cascade=orphan is noticed by the controller, or by the agent of a pod that runs. If neither

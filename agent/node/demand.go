@@ -73,7 +73,7 @@ func newAddressDemand(p *poolCache, isSurveyed func(*v2beta1.SpiderIPPool) bool,
 
 // poolsByFamily converts the selected pools to [lease.Pool], one list per IP family, and records that this
 // node uses them.
-func (d *addressDemand) poolsByFamily(s selection.SelectedPools, network selection.NetworkConfig) ([][]lease.Pool, error) {
+func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.AddressUse) ([][]lease.Pool, error) {
 	var families [][]lease.Pool
 	for _, selected := range [][]*v2beta1.SpiderIPPool{s.IPv4, s.IPv6} {
 		var family []lease.Pool
@@ -82,7 +82,7 @@ func (d *addressDemand) poolsByFamily(s selection.SelectedPools, network selecti
 			if err != nil {
 				return nil, err
 			}
-			if p.Detail, err = d.pools.gatewayAndRoutesEncoder(pool, s, network); err != nil {
+			if p.Detail, err = d.pools.gatewayAndRoutesEncoder(pool, s, use); err != nil {
 				return nil, err
 			}
 			p.LeasedOut = isFullyLeased(pool)

@@ -20,14 +20,14 @@ import (
 type detailEncoder = func(netip.Addr) json.RawMessage
 
 // gatewayAndRoutesEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings
-// that are stored with an address of the pool: its prefix, gateway, routes and network.
-func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools, n selection.NetworkConfig) (detailEncoder, error) {
+// that are stored with an address of the pool: its prefix, gateway, routes and use.
+func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools, use cluster.AddressUse) (detailEncoder, error) {
 	spec := p.poolSpecForThisNode(pool)
 	subnet, err := netip.ParsePrefix(spec.Subnet)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: spec.subnet: %w", pool.Name, err)
 	}
-	d := cluster.AddressConfig{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway, Network: n.Name, Link: n.Link}
+	d := cluster.AddressConfig{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway, Network: use.Network, Link: use.Link, PodOrder: use.PodOrder}
 	if spec.Gateway != "" {
 		if d.Gateway, err = netip.ParseAddr(spec.Gateway); err != nil {
 			return nil, fmt.Errorf("pool %s: spec.gateway: %w", pool.Name, err)
@@ -62,7 +62,7 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 // currentEncoder returns the encoder for an address by the current spec of its pool.
 // It returns false if the pool is gone, or if its subnet no longer contains the address. The automatic pool of
 // another application does not take the place of a pool that is gone, because it would count the address as its own.
-func (p *poolCache) currentEncoder(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools, n selection.NetworkConfig) (detailEncoder, bool) {
+func (p *poolCache) currentEncoder(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools, use cluster.AddressUse) (detailEncoder, bool) {
 	was, err := cluster.DecodeAddressConfig(stored)
 	if err != nil {
 		return nil, false
@@ -78,7 +78,7 @@ func (p *poolCache) currentEncoder(addr netip.Addr, stored json.RawMessage, s se
 	if subnet, err := p.poolSpecForThisNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {
 		return nil, false
 	}
-	encode, err := p.gatewayAndRoutesEncoder(pool, s, n)
+	encode, err := p.gatewayAndRoutesEncoder(pool, s, use)
 	return encode, err == nil
 }
 
@@ -103,7 +103,7 @@ func parseRoute(r v2beta1.Route, poolGateway netip.Addr) (cluster.Route, error) 
 // contains the address.
 func (p *poolCache) encodedGatewayAndRoutes(addr netip.Addr) json.RawMessage {
 	if pool, ok := p.findPoolOfAddress(addr, ""); ok {
-		if d, err := p.gatewayAndRoutesEncoder(pool, selection.SelectedPools{}, selection.NetworkConfig{}); err == nil {
+		if d, err := p.gatewayAndRoutesEncoder(pool, selection.SelectedPools{}, cluster.AddressUse{}); err == nil {
 			return d(addr)
 		}
 	}

@@ -300,7 +300,7 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	}}
 	apitest.SetSurveyed(four)
 	apitest.SetSurveyed(six)
-	families, err := l.demand.poolsByFamily(selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}}, selection.NetworkConfig{})
+	families, err := l.demand.poolsByFamily(selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}}, cluster.AddressUse{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -84,7 +84,7 @@ func TestRunningPodLosesOnlyAnUnleasedAddressThatItCannotHave(t *testing.T) {
 		"the pod reports it":                               {"rail", addr.String(), false},
 	} {
 		pod := &corev1.Pod{Status: corev1.PodStatus{PodIP: c.podIP, PodIPs: []corev1.PodIP{{IP: c.podIP}}}}
-		detail := cluster.WithNetworkAndLink([]byte(`{"pool":"rail","prefix":"10.3.0.2/30"}`), c.network, "")
+		detail := cluster.WithUse([]byte(`{"pool":"rail","prefix":"10.3.0.2/30"}`), cluster.AddressUse{Network: c.network})
 		e := lease.Endpoint{Addresses: []lease.EndpointAddress{{Interface: "net1", Addr: addr, Detail: detail}}}
 		if got := runsWithoutUnleasedAddress(pod, &e, addr); got != c.want {
 			t.Errorf("%s: %t, want %t", claim, got, c.want)

@@ -65,11 +65,12 @@ func (a *Agent) buildRequest(x *addition) {
 		r.HeldFor = ipamclaim.PinHolder(r.Namespace, x.in.IPAMClaim.Name).Identity()
 	}
 	network := x.networkToStore()
+	use := cluster.AddressUse{Network: network.Name, Link: network.Link, PodOrder: cluster.OrderOfPod(x.pod.Object)}
 	r.Renew = func(_ netip.Addr, stored json.RawMessage) json.RawMessage {
-		return cluster.WithNetworkAndLink(stored, network.Name, network.Link)
+		return cluster.WithUse(stored, use)
 	}
 	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
-		x.poolsErr = a.addPoolsToRequest(x, network)
+		x.poolsErr = a.addPoolsToRequest(x, use)
 	}
 	if r.Match = nil; r.Sticky {
 		x.judgeKeptAddresses()
@@ -79,7 +80,7 @@ func (a *Agent) buildRequest(x *addition) {
 
 // addPoolsToRequest adds the addresses that the interface may have of the selected pools, with the pod's routes for
 // that interface.
-func (a *Agent) addPoolsToRequest(x *addition, network selection.NetworkConfig) (err error) {
+func (a *Agent) addPoolsToRequest(x *addition, use cluster.AddressUse) (err error) {
 	r, selected := &x.request, x.selected
 	if !x.isAhead() {
 		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
@@ -88,12 +89,12 @@ func (a *Agent) addPoolsToRequest(x *addition, network selection.NetworkConfig) 
 	}
 	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
 	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		if encode, ok := a.pools.currentEncoder(addr, stored, selected, network); ok {
+		if encode, ok := a.pools.currentEncoder(addr, stored, selected, use); ok {
 			return encode(addr)
 		}
-		return cluster.WithNetworkAndLink(stored, network.Name, network.Link)
+		return cluster.WithUse(stored, use)
 	}
-	r.Families, err = a.demand.poolsByFamily(selected, network)
+	r.Families, err = a.demand.poolsByFamily(selected, use)
 	pools := x.pools()
 	for _, family := range r.Families {
 		for i, p := range family {

@@ -242,8 +242,7 @@ func (h *sim) restoreHomes() {
 }
 
 // isBorneOutByJournals reports whether a journal has a home. Unless a pod runs with it, that must be the lessee's journal.
-// Unless that pod survives the restore, none may have another address as assigned in its place: a node cannot know that
-// it has missed the DEL.
+// Unless that pod survives the restore, none may have another address as assigned in its place, except to an earlier pod.
 func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 	isInUse := slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(home.addr) })
 	staysInUse := slices.ContainsFunc(h.podsNamed(at.identity), func(p *simPod) bool { return p.uses(home.addr) })
@@ -253,12 +252,18 @@ func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 			case !e.Sticky || at != (simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()}) || e.Moved && !isInUse:
 			case e.Addr == home.addr:
 				isKept = isKept || e.State == lease.Assigned || e.State == lease.Retained
-			case e.State == lease.Assigned && !staysInUse:
+			case e.State == lease.Assigned && !staysInUse && !h.isOfEarlierPod(&e, home):
 				return false
 			}
 		}
 	}
 	return isKept
+}
+
+// isOfEarlierPod reports whether an entry is from an ADD of an earlier pod than the last one that had a home.
+func (h *sim) isOfEarlierPod(e *lease.Entry, home simHome) bool {
+	its, last := h.every[e.Owner.PodUID], h.lastAnswers[home.addr].pod
+	return its != nil && last != nil && !e.SandboxUnknown() && its.number < last.number
 }
 
 // isOverriddenByEarlierPod reports whether a pod is back from the snapshot whose node still has another address for it than
@@ -346,7 +351,7 @@ func (h *sim) recover() {
 }
 
 func TestScenarioOfRestores(t *testing.T) {
-	// Agents replay their journals in the order of their names, and the last one writes the endpoint.
+	// Agents replay their journals in the order of their names.
 	missedDel := func(missedOn, runsOn string) simScenario {
 		return simScenario{script: func(h *sim) {
 			first := h.createWeb(inNet(false))

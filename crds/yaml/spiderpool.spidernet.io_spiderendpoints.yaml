@@ -112,7 +112,7 @@ spec:
                           type: string
                         ipv4:
                           description: |-
-                            IPv4 is the IPv4 address with the prefix length of its subnet, such as
+                            IPv4 is the IPv4 address with its subnet's prefix length, such as
                             10.6.168.101/16.
                           format: cidr
                           type: string
@@ -120,18 +120,25 @@ spec:
                           description: IPv4Gateway is the gateway of the IPv4 pool.
                           format: ipv4
                           type: string
+                        ipv4PodOrder:
+                          description: IPv4PodOrder orders this name's pods after
+                            a restore of etcd.
+                          type: string
                         ipv4Pool:
                           description: IPv4Pool is the name of the pool of the IPv4
                             address.
                           type: string
                         ipv6:
-                          description: IPv6 is the IPv6 address with the prefix length
-                            of its subnet.
+                          description: IPv6 is the IPv6 address with its subnet's
+                            prefix length.
                           format: cidr
                           type: string
                         ipv6Gateway:
                           description: IPv6Gateway is the gateway of the IPv6 pool.
                           format: ipv6
+                          type: string
+                        ipv6PodOrder:
+                          description: IPv6PodOrder is the same for IPv6.
                           type: string
                         ipv6Pool:
                           description: IPv6Pool is the name of the pool of the IPv6
@@ -146,9 +153,8 @@ spec:
                             the interface.
                           type: string
                         network:
-                          description: |-
-                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
-                            keeps its addresses.
+                          description: Network is the CNI configuration that assigned
+                            the addresses, for a pod that keeps them.
                           type: string
                         routes:
                           description: Routes are the routes of the interface without
@@ -174,14 +180,14 @@ spec:
                           x-kubernetes-list-type: atomic
                         summaryAddresses:
                           description: |-
-                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
-                            order. A plus joins the two addresses of one interface.
+                            SummaryAddresses lists the addresses of summaryInterfaces, in
+                            order. A plus joins those of one interface.
                           type: string
                         summaryInterfaces:
                           description: |-
                             SummaryInterfaces lists this interface and all later ones, for kubectl
-                            get. Only the second interface has it, and only if they have several
-                            addresses together. Holdfast never reads it.
+                            get. Only the second has it, if they have several addresses
+                            together. Holdfast never reads it.
                           type: string
                         vlan:
                           default: 0
@@ -224,7 +230,7 @@ spec:
                           type: string
                         ipv4:
                           description: |-
-                            IPv4 is the IPv4 address with the prefix length of its subnet, such as
+                            IPv4 is the IPv4 address with its subnet's prefix length, such as
                             10.6.168.101/16.
                           format: cidr
                           type: string
@@ -232,18 +238,25 @@ spec:
                           description: IPv4Gateway is the gateway of the IPv4 pool.
                           format: ipv4
                           type: string
+                        ipv4PodOrder:
+                          description: IPv4PodOrder orders this name's pods after
+                            a restore of etcd.
+                          type: string
                         ipv4Pool:
                           description: IPv4Pool is the name of the pool of the IPv4
                             address.
                           type: string
                         ipv6:
-                          description: IPv6 is the IPv6 address with the prefix length
-                            of its subnet.
+                          description: IPv6 is the IPv6 address with its subnet's
+                            prefix length.
                           format: cidr
                           type: string
                         ipv6Gateway:
                           description: IPv6Gateway is the gateway of the IPv6 pool.
                           format: ipv6
+                          type: string
+                        ipv6PodOrder:
+                          description: IPv6PodOrder is the same for IPv6.
                           type: string
                         ipv6Pool:
                           description: IPv6Pool is the name of the pool of the IPv6
@@ -258,9 +271,8 @@ spec:
                             the interface.
                           type: string
                         network:
-                          description: |-
-                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
-                            keeps its addresses.
+                          description: Network is the CNI configuration that assigned
+                            the addresses, for a pod that keeps them.
                           type: string
                         routes:
                           description: Routes are the routes of the interface without
@@ -286,14 +298,14 @@ spec:
                           x-kubernetes-list-type: atomic
                         summaryAddresses:
                           description: |-
-                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
-                            order. A plus joins the two addresses of one interface.
+                            SummaryAddresses lists the addresses of summaryInterfaces, in
+                            order. A plus joins those of one interface.
                           type: string
                         summaryInterfaces:
                           description: |-
                             SummaryInterfaces lists this interface and all later ones, for kubectl
-                            get. Only the second interface has it, and only if they have several
-                            addresses together. Holdfast never reads it.
+                            get. Only the second has it, if they have several addresses
+                            together. Holdfast never reads it.
                           type: string
                         vlan:
                           default: 0
@@ -340,7 +352,7 @@ spec:
                           type: string
                         ipv4:
                           description: |-
-                            IPv4 is the IPv4 address with the prefix length of its subnet, such as
+                            IPv4 is the IPv4 address with its subnet's prefix length, such as
                             10.6.168.101/16.
                           format: cidr
                           type: string
@@ -348,18 +360,25 @@ spec:
                           description: IPv4Gateway is the gateway of the IPv4 pool.
                           format: ipv4
                           type: string
+                        ipv4PodOrder:
+                          description: IPv4PodOrder orders this name's pods after
+                            a restore of etcd.
+                          type: string
                         ipv4Pool:
                           description: IPv4Pool is the name of the pool of the IPv4
                             address.
                           type: string
                         ipv6:
-                          description: IPv6 is the IPv6 address with the prefix length
-                            of its subnet.
+                          description: IPv6 is the IPv6 address with its subnet's
+                            prefix length.
                           format: cidr
                           type: string
                         ipv6Gateway:
                           description: IPv6Gateway is the gateway of the IPv6 pool.
                           format: ipv6
+                          type: string
+                        ipv6PodOrder:
+                          description: IPv6PodOrder is the same for IPv6.
                           type: string
                         ipv6Pool:
                           description: IPv6Pool is the name of the pool of the IPv6
@@ -374,9 +393,8 @@ spec:
                             the interface.
                           type: string
                         network:
-                          description: |-
-                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
-                            keeps its addresses.
+                          description: Network is the CNI configuration that assigned
+                            the addresses, for a pod that keeps them.
                           type: string
                         routes:
                           description: Routes are the routes of the interface without
@@ -402,14 +420,14 @@ spec:
                           x-kubernetes-list-type: atomic
                         summaryAddresses:
                           description: |-
-                            SummaryAddresses lists the addresses of summaryInterfaces, in the same
-                            order. A plus joins the two addresses of one interface.
+                            SummaryAddresses lists the addresses of summaryInterfaces, in
+                            order. A plus joins those of one interface.
                           type: string
                         summaryInterfaces:
                           description: |-
                             SummaryInterfaces lists this interface and all later ones, for kubectl
-                            get. Only the second interface has it, and only if they have several
-                            addresses together. Holdfast never reads it.
+                            get. Only the second has it, if they have several addresses
+                            together. Holdfast never reads it.
                           type: string
                         vlan:
                           default: 0

@@ -261,7 +261,7 @@ func copyNetworksFromJournal(e *lease.Endpoint, retained []lease.Entry) (added b
 		d, err := cluster.DecodeAddressConfig(a.Detail)
 		at := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr && r.Network != "" })
 		if err == nil && len(a.Detail) > 0 && d.Network == "" && at >= 0 {
-			e.Addresses[i].Detail, added = cluster.WithNetworkAndLink(a.Detail, retained[at].Network, ""), true
+			e.Addresses[i].Detail, added = cluster.WithUse(a.Detail, cluster.AddressUse{Network: retained[at].Network, PodOrder: d.PodOrder}), true
 		}
 	}
 	return added

@@ -1,6 +1,7 @@
 package endpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,8 @@ func (w *Writer) RewriteAfterEtcdRestore(ctx context.Context) error {
 
 // rewriteEndpointFromJournal writes the pinned addresses of these journal entries to the named
 // SpiderEndpoint. The next pod with that name may start on another node, which can find the addresses only
-// through the SpiderEndpoint.
+// through the SpiderEndpoint. Other nodes replay their journals into it too, in any order, so what it has of a later
+// pod stays.
 func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
 	if entries = slices.DeleteFunc(entries, func(e lease.Entry) bool { return !e.PoolKnown() }); len(entries) == 0 {
 		// A journal that was rebuilt from the pins knows less than any endpoint, and only replaces a missing one.
@@ -48,20 +50,47 @@ func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.Name
 	slices.SortStableFunc(entries, compareByUse)
 	next, latest := old, &entries[len(entries)-1]
 	next.Namespace, next.Pod = name.Namespace, name.Name
-	next.PodUID, next.Sticky = latest.Owner.PodUID, true
-	if end := latest.EndsWith; end != (lease.Reference{}) {
-		next.EndsWith = end
+	newest := toEndpointAddress(latest)
+	if len(ofLaterPods(old.Addresses, newest)) == 0 {
+		next.PodUID, next.Sticky, next.EndsWith = latest.Owner.PodUID, true, cmp.Or(latest.EndsWith, old.EndsWith)
 	}
 	for _, e := range entries {
-		next.Addresses = withAddress(next.Addresses, toEndpointAddress(&e))
+		next.Addresses = withAddressUnlessReplaced(next.Addresses, toEndpointAddress(&e))
 	}
-	if slices.Equal(sortedInterfaceAddresses(&old), sortedInterfaceAddresses(&next)) && old.Sticky && old.EndsWith == next.EndsWith {
+	// The same addresses are written for a later pod too, because another node may have those of a pod in between.
+	isEarlier := func(a lease.EndpointAddress) bool { return podOrderOf(a).Before(podOrderOf(newest)) }
+	isOfEarlierPod := old.PodUID != next.PodUID && slices.ContainsFunc(old.Addresses, isEarlier)
+	if slices.Equal(sortedInterfaceAddresses(&old), sortedInterfaceAddresses(&next)) && !isOfEarlierPod && old.Sticky && old.EndsWith == next.EndsWith {
 		return nil
 	}
 	if next.OwnerKind == "" || !old.Sticky {
 		next.OwnerKind, next.OwnerName = workloadKindAndName(latest)
 	}
 	return w.putEndpoint(ctx, next)
+}
+
+// podOrderOf returns the place of the last pod that is known to have had an address.
+func podOrderOf(a lease.EndpointAddress) cluster.PodOrder {
+	d, _ := cluster.DecodeAddressConfig(a.Detail) // Stored settings that cannot be decoded count as empty.
+	return d.PodOrder
+}
+
+// ofLaterPods returns the addresses of a list that a later pod had than the pod of own.
+func ofLaterPods(list []lease.EndpointAddress, own lease.EndpointAddress) []lease.EndpointAddress {
+	order := podOrderOf(own)
+	return slices.DeleteFunc(slices.Clone(list), func(a lease.EndpointAddress) bool { return !order.Before(podOrderOf(a)) })
+}
+
+// withAddressUnlessReplaced is [withAddress], but own treats the addresses of later pods as if they were added after it.
+func withAddressUnlessReplaced(list []lease.EndpointAddress, own lease.EndpointAddress) []lease.EndpointAddress {
+	isOwn := func(a lease.EndpointAddress) bool { return a.Addr == own.Addr }
+	switch later := ofLaterPods(list, own); {
+	case slices.ContainsFunc(later, isOwn), slices.ContainsFunc(later, own.SamePlace):
+		return list
+	case isAddressDisplaced(later, &own):
+		return lease.Park(slices.DeleteFunc(slices.Clone(list), isOwn), own)
+	}
+	return withAddress(list, own)
 }
 
 // withAddress returns a copy of a list in which an address has its place. An address of the other IP family that the
@@ -85,7 +114,7 @@ func withAddress(list []lease.EndpointAddress, own lease.EndpointAddress) []leas
 }
 
 // compareByUse puts retained addresses before assigned ones, and each by their time. The journal may still have an
-// address that a later pod of the name has replaced, and the last entry of an interface counts.
+// address that was replaced, and the last entry of an interface counts unless the order of their pods says otherwise.
 func compareByUse(x, y lease.Entry) int {
 	switch {
 	case x.State == y.State:

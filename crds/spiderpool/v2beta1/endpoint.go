@@ -91,12 +91,12 @@ type EndpointInterface struct {
 	// Interface is the interface's name in the pod, such as eth0.
 	// +required
 	Interface string `json:"interface"`
-	// IPv4 is the IPv4 address with the prefix length of its subnet, such as
+	// IPv4 is the IPv4 address with its subnet's prefix length, such as
 	// 10.6.168.101/16.
 	// +optional
 	// +kubebuilder:validation:Format=cidr
 	IPv4 string `json:"ipv4,omitempty"`
-	// IPv6 is the IPv6 address with the prefix length of its subnet.
+	// IPv6 is the IPv6 address with its subnet's prefix length.
 	// +optional
 	// +kubebuilder:validation:Format=cidr
 	IPv6 string `json:"ipv6,omitempty"`
@@ -106,13 +106,18 @@ type EndpointInterface struct {
 	// IPv6Pool is the name of the pool of the IPv6 address.
 	// +optional
 	IPv6Pool string `json:"ipv6Pool,omitempty"`
-	// Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
-	// keeps its addresses.
+	// Network is the CNI configuration that assigned the addresses, for a pod that keeps them.
 	// +optional
 	Network string `json:"network,omitempty"`
 	// Link is the master interface or the bridge of the network, with its VLAN ID.
 	// +optional
 	Link string `json:"link,omitempty"`
+	// IPv4PodOrder orders this name's pods after a restore of etcd.
+	// +optional
+	IPv4PodOrder string `json:"ipv4PodOrder,omitempty"`
+	// IPv6PodOrder is the same for IPv6.
+	// +optional
+	IPv6PodOrder string `json:"ipv6PodOrder,omitempty"`
 	// Vlan is the VLAN ID of the interface, or 0.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
@@ -139,12 +144,12 @@ type EndpointInterface struct {
 	// +optional
 	Mac string `json:"mac,omitempty"`
 	// SummaryInterfaces lists this interface and all later ones, for kubectl
-	// get. Only the second interface has it, and only if they have several
-	// addresses together. Holdfast never reads it.
+	// get. Only the second has it, if they have several addresses
+	// together. Holdfast never reads it.
 	// +optional
 	SummaryInterfaces string `json:"summaryInterfaces,omitempty"`
-	// SummaryAddresses lists the addresses of summaryInterfaces, in the same
-	// order. A plus joins the two addresses of one interface.
+	// SummaryAddresses lists the addresses of summaryInterfaces, in
+	// order. A plus joins those of one interface.
 	// +optional
 	SummaryAddresses string `json:"summaryAddresses,omitempty"`
 }

@@ -28,6 +28,9 @@ type AddressConfig struct {
 	// StatefulSet's pod does. Earlier releases record neither.
 	Network string `json:"network,omitempty"`
 	Link    string `json:"link,omitempty"`
+	// PodOrder is the place of the last pod that got the address. An endpoint has it under the same condition as the
+	// network, and is not written for it alone, so it may have that of an earlier pod with the same address.
+	PodOrder PodOrder `json:"podOrder,omitempty"`
 }
 
 // Route is a route of an interface.
@@ -58,15 +61,20 @@ func DecodeAddressConfig(raw json.RawMessage) (AddressConfig, error) {
 	return d, nil
 }
 
-// WithNetworkAndLink takes an encoded [AddressConfig] (an address's pool, gateway and routes), and returns it
-// with the fields Network and Link set. Empty or invalid input is returned unchanged.
-func WithNetworkAndLink(raw json.RawMessage, network, link string) json.RawMessage {
+// AddressUse is the part of an [AddressConfig] that says in which network and by which pod an address was used last.
+type AddressUse struct {
+	Network, Link string
+	PodOrder      PodOrder
+}
+
+// WithUse returns an encoded [AddressConfig] with another use. Empty or invalid input is returned unchanged.
+func WithUse(raw json.RawMessage, use AddressUse) json.RawMessage {
 	d, err := DecodeAddressConfig(raw)
-	alreadySet := d.Network == network && d.Link == link
+	alreadySet := use == AddressUse{Network: d.Network, Link: d.Link, PodOrder: d.PodOrder}
 	if err != nil || len(raw) == 0 || alreadySet {
 		return raw
 	}
-	d.Network, d.Link = network, link
+	d.Network, d.Link, d.PodOrder = use.Network, use.Link, use.PodOrder
 	if changed, err := d.Encode(); err == nil {
 		return changed
 	}

@@ -71,9 +71,9 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 	if d.Prefix.IsValid() && d.Prefix.Addr().BitLen() == length {
 		length = d.Prefix.Bits()
 	}
-	prefix, pool, gateway := &into.IPv4, &into.IPv4Pool, &into.IPv4Gateway
+	prefix, pool, gateway, order := &into.IPv4, &into.IPv4Pool, &into.IPv4Gateway, &into.IPv4PodOrder
 	if a.Addr.Is6() {
-		prefix, pool, gateway = &into.IPv6, &into.IPv6Pool, &into.IPv6Gateway
+		prefix, pool, gateway, order = &into.IPv6, &into.IPv6Pool, &into.IPv6Gateway, &into.IPv6PodOrder
 	}
 	switch {
 	case !a.Addr.IsValid():
@@ -82,7 +82,7 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 		return fmt.Errorf("%s and %s are of one family: an endpoint has room for one", *prefix, a.Addr)
 	}
 	*prefix = netip.PrefixFrom(a.Addr, length).String()
-	*pool = d.Pool
+	*pool, *order = d.Pool, string(d.PodOrder)
 	if into.Network == "" {
 		into.Network, into.Link = d.Network, d.Link
 	}
@@ -108,16 +108,19 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 func decodeInterface(ifc v2beta1.EndpointInterface) ([]lease.EndpointAddress, error) {
 	var all []lease.EndpointAddress
 	for _, family := range []struct {
-		prefix, pool, gateway string
-		is6                   bool
+		prefix, pool, gateway, order string
+		is6                          bool
 	}{
-		{ifc.IPv4, ifc.IPv4Pool, ifc.IPv4Gateway, false},
-		{ifc.IPv6, ifc.IPv6Pool, ifc.IPv6Gateway, true},
+		{ifc.IPv4, ifc.IPv4Pool, ifc.IPv4Gateway, ifc.IPv4PodOrder, false},
+		{ifc.IPv6, ifc.IPv6Pool, ifc.IPv6Gateway, ifc.IPv6PodOrder, true},
 	} {
 		if family.prefix == "" {
 			continue
 		}
-		d := AddressConfig{Pool: family.pool, Network: ifc.Network, Link: ifc.Link, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway}
+		d := AddressConfig{
+			Pool: family.pool, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway,
+			Network: ifc.Network, Link: ifc.Link, PodOrder: PodOrder(family.order),
+		}
 		var err error
 		if d.Prefix, err = netip.ParsePrefix(family.prefix); err != nil {
 			return nil, err
