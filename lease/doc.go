@@ -93,7 +93,8 @@
 //
 // A pin keeps an address from other pods, and the endpoint says which pins of a name are its addresses. It is the only
 // object of that name, so only its guarded write can decide between two placements (model/README.md). An address is given up
-// by writing the endpoint without it. A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
+// by writing the endpoint without it. So while the pod that an endpoint names exists, only its agent takes an address out,
+// even one without a pin. A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
 // collector or lessee write it again. An endpoint counts only with its pin. A lessee whose own journal says that an
 // earlier pod of the identity had an address needs only pin and lease for it. But an endpoint that another node has written
 // goes before the journal, because the identity may have got another address there.
@@ -213,8 +214,9 @@
 //	                             that exists, unless it has ended with its owner, or the collector's
 //	                             last copy lacks a pinned address
 //	                             Kubernetes' garbage collector: delete it with its owner
-//	                             the collector: delete it when its pins and the pod that it names are gone, and
-//	                             note for how long its addresses are kept
+//	                             the collector: remove addresses whose pins are gone, if the pod that it names is
+//	                             gone too, and delete it with the last one
+//	                             the collector: note for how long its addresses are kept
 //	                             the collector: write the status again that an apply has erased
 //	spec of an endpoint          an administrator, a backup tool: request addresses
 //	                             the node of its pod, the collector: copy the status into it
@@ -589,7 +591,8 @@
 //
 //   - SpiderEndpoints and EndpointSlices are written in the background, so they can list an address that a pod has
 //     just lost. The endpoint of an existing pod may keep a lost address that is in no pool any more, or that an earlier
-//     Node object of its machine leases. That of a StatefulSet's waiting pod may keep a released address until that pod starts.
+//     Node object of its machine leases. That of a waiting pod of a StatefulSet or a virtual machine may keep a
+//     released address until that pod starts.
 //   - If a survey finds a lost address in the endpoint of a pod that has no other address of Holdfast, it is pinned and
 //     listed until the pod ends. It looks like one from another IPAM, which must not be freed.
 //   - A pod that gains or loses its StatefulSet can have addresses of which only some are pinned to its name. Services
@@ -597,7 +600,8 @@
 //     still record a kept address.
 //
 // The controller lists a namespace's pods when a virtual machine is deleted whose address an earlier release has
-// pinned, and every 30 s while more than 64 of them have addresses from another IPAM or wait for static ones.
+// pinned, at each retry while the endpoint of an existing one has an address without a pin, and every 30 s
+// while more than 64 of these pods have addresses from another IPAM or wait for static ones.
 //
 // # Reading order
 //

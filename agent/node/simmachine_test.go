@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // KubeVirt starts, stops, migrates and deletes virtual machines. It leaves the pods of past migrations.
@@ -281,6 +282,36 @@ func TestScenarioOfMachineWithoutItsExportedAddress(t *testing.T) {
 			h.pause(time.Minute)
 			h.deletePod(source)
 		}),
+	})
+}
+
+// The collector looks at the endpoint of a running machine while one of its two blocks is deleted.
+func TestScenarioOfMachineWithADeletedBlock(t *testing.T) {
+	and := func(also func(h *sim, p *simPod)) simScenario {
+		return simScenario{plays: simFeatures{machines: true}, script: func(h *sim) {
+			m := h.machine("vm1")
+			h.startMachine(m)
+			p := h.livePods(m)[0]
+			h.runOn("a", p)
+			had := p.addresses()
+			h.expect(len(had) == 2, "the machine has two addresses")
+			h.kill(p) // The judge would object to a sandbox whose address has no block.
+			h.api.Remove("ipblocks", lease.Name(lease.BlockOf(had[1])))
+			also(h, p)
+			h.pause(simControllerDelay)
+			e, _ := h.storedEndpoint(simNamespace, m.name)
+			h.expect(e.Has(had[0]) && e.Has(had[1]), "the endpoint has both addresses")
+			h.round()
+			h.serve()
+			h.expect(slices.Equal(p.addresses(), had), "the pod has both addresses")
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"EndpointKeepsTheAddress": and(func(h *sim, _ *simPod) {
+			h.crashController(h.controllers[0])
+			h.startController(h.controllers[0]) // It checks all endpoints.
+		}),
+		"DeletedEndpointComesBackWithIt": and(func(h *sim, p *simPod) { h.api.Remove("spiderendpoints", p.endpoint()) }),
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -62,11 +63,11 @@ func (c *Collector) CleanUpEndpoint(ctx context.Context, namespace, pod string) 
 	return len(waiting) > 0, err
 }
 
-// RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, with the addresses that are still
+// RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, if addresses of it are still
 // pinned to its pod name or virtual machine. Without the endpoint, no other node could take these addresses
-// over. An existing endpoint is not changed. If the pins are removed meanwhile, the new endpoint has no
-// effect, and [Collector.CleanUpEndpoints] deletes it. An endpoint that awaited its first pod stays deleted,
-// because that is how a user gives its addresses up.
+// over. Addresses without a pin are left out only if no agent may write the endpoint. An existing endpoint is not changed.
+// If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.CleanUpEndpoints] deletes it.
+// An endpoint that awaited its first pod stays deleted, because that is how a user gives its addresses up.
 func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	if cluster.AwaitsFirstPod(&deleted) {
 		return nil
@@ -75,7 +76,15 @@ func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint
 	if err != nil || len(pinned) == 0 {
 		return err
 	}
-	deleted.Addresses = pinned
+	if len(pinned) < len(deleted.Addresses) {
+		isLeftToAgent, err := c.agentMayWriteEndpoint(ctx, &deleted)
+		if err != nil {
+			return err
+		}
+		if !isLeftToAgent {
+			deleted.Addresses = pinned
+		}
+	}
 	return c.createEndpointIfAbsent(ctx, deleted)
 }
 
@@ -150,11 +159,11 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, sur
 // write the endpoint. There are two exceptions. The pod runs without an address, and the agent has already
 // emptied the endpoint. Or the endpoint has the addresses of an earlier pod, and this pod will ask for none.
 //
-// For a virtual machine the answer is always false. Finding its pods would cost a list request, and a pod
-// that gets an address writes the endpoint again anyway.
+// The collector removes no address from such an endpoint. It would later conclude that the pod has given the address up,
+// although the pin may have been missing only until the lessee wrote a deleted block again.
 func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint) (bool, error) {
 	if identity.IsMachineEndpoint(e) {
-		return false, nil
+		return c.machineHasPodOf(ctx, e)
 	}
 	at, err := c.fetchPod(ctx, e.Namespace, e.Pod)
 	if at == nil {
@@ -164,6 +173,19 @@ func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint
 	asksForNoMore := at.Started || at.Finished
 	ignoresEndpoint := asksForNoMore && at.UID != e.PodUID && len(e.Addresses) > 0
 	return !runsWithoutAddress && !ignoresEndpoint, nil
+}
+
+// machineHasPodOf reports whether an endpoint has addresses of a pod that its virtual machine still has. The pods of a deleted
+// machine are not listed: its pins stay as long as their bearers, whatever the endpoint says.
+func (c *Collector) machineHasPodOf(ctx context.Context, e *lease.Endpoint) (bool, error) {
+	if c.Machine == nil || len(e.Addresses) == 0 {
+		return false, nil
+	}
+	m, err := c.Machine(ctx, e.Namespace, e.Pod, false)
+	if err == nil && m.Wanted {
+		m, err = c.Machine(ctx, e.Namespace, e.Pod, true)
+	}
+	return slices.Contains(m.Pods, e.PodUID), err
 }
 
 // endpointPinChecker finds out which addresses of endpoints are pinned. It caches the blocks. The caller

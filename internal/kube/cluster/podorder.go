@@ -10,9 +10,9 @@ import (
 )
 
 // PodOrder is the place of a pod among the pods of its name or virtual machine: its creation time and a resourceVersion,
-// such as 2026-03-01T12:00:00Z/4711. The API server sets both, so neither a tenant nor a node's clock affects the order.
-// The time decides, because versions go back in a restore of etcd, and the version orders the pods of one second. The
-// empty value is unknown.
+// such as 2026-03-01T12:00:00Z/4711. The API server sets both, so no node's clock affects the order.
+// The time decides, because versions go back in a restore of etcd. The version orders the pods of one second, and a tenant
+// can raise it only for its own pods. The empty value is unknown.
 type PodOrder string
 
 // OrderOfPod returns the place of a pod.
