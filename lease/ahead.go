@@ -54,14 +54,15 @@ func (l *Lessee) pinAddressesBeforeAdd(ctx context.Context, r Request, families 
 }
 
 // mayReuseEarlierAddr reports whether the SpiderEndpoint lists an address that an earlier pod used on another
-// interface. The ADD may find that this address is in the requested network, and reuse it.
+// interface. The ADD may find that this address is in the requested network, and reuse it. A rebuilt journal cannot tell
+// such an address from the pod's own.
 func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(ep.Addresses, func(a EndpointAddress) bool {
 		e := l.entries[a.Addr]
 		keptFromEarlierPod := e.Prepared() && !e.Ahead
-		return e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod
+		return e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod || e.SandboxUnknown()
 	})
 }
 

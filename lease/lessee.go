@@ -174,9 +174,9 @@ type Request struct {
 	// Match reports how well an already pinned address suits the requested interface (match.go). It must not
 	// call the Lessee. If Match is nil, each interface keeps its own addresses.
 	Match func(Kept) Match
-	// LacksInterface reports whether the pod has no interface of that name. A rebuilt journal may have an address on
-	// such an interface, and the requested one may then get it. LacksInterface may be nil.
-	LacksInterface func(name string) bool
+	// LacksAddress reports whether an interface of the pod is known not to have an address. A rebuilt journal may
+	// assume that it has, and the requested interface may then get the address. LacksAddress may be nil.
+	LacksAddress func(ifname string, addr netip.Addr) bool
 	// MustKeep returns an error for a pinned address that the pod must not give up, although Fits or Match refuses
 	// it. The request then fails with that error instead of getting another address. MustKeep may be nil.
 	MustKeep func(Kept) error

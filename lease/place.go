@@ -265,7 +265,7 @@ func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match Match) (Ent
 func (l *Lessee) isAllowedAtMatchLevel(r *Request, k Kept, match Match) bool {
 	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
 	e := l.entries[k.Addr]
-	isOnNoInterface := e.SandboxUnknown() && r.LacksInterface != nil && r.LacksInterface(e.Owner.Interface)
+	isOnNoInterface := e.SandboxUnknown() && r.LacksAddress != nil && r.LacksAddress(e.Owner.Interface, e.Addr)
 	isAvailable := isOnNoInterface || !l.isOnOtherInterface(r, k.Addr)
 	return isAllowed && isAvailable && r.matchLevelOf(k) == match
 }

@@ -49,6 +49,8 @@ type addition struct {
 	request  lease.Request
 	// due lists the requests to renumber that apply to this interface.
 	due []renumber.Request
+	// inNoSandbox lists addresses that a rebuilt journal wrongly has on another interface of the pod.
+	inNoSandbox []netip.Addr
 
 	// These fields hold what earlier rounds have found out. notRestored says why an earlier address is no
 	// candidate, and has an empty text for one that no other holder is known to have. notRenumbered is set once
@@ -111,8 +113,8 @@ func (a *Agent) chooseCandidates(ctx context.Context, x *addition) error {
 	if err := a.refuseGuestWithUnknownAddress(ctx, x.q, x.pod, &x.selected); err != nil {
 		return cmp.Or(x.poolsErr, err)
 	}
-	if x.poolsErr != nil {
-		return nil
+	if err := a.searchAssumedAddresses(ctx, x); err != nil || x.poolsErr != nil {
+		return err
 	}
 	return x.chooseEarlierAddresses()
 }

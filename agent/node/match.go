@@ -2,8 +2,11 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
@@ -36,7 +39,9 @@ func (x *addition) judgeKeptAddresses() {
 		}
 		return lease.NoMatch // An interface's network is certain only at the ADD.
 	}
-	x.request.LacksInterface = func(name string) bool { return holder.LacksInterface(holder.PodInterfaceNames(x.pod.Object), name) }
+	x.request.LacksAddress = func(ifname string, addr netip.Addr) bool {
+		return x.lacksInterface(ifname) || slices.Contains(x.inNoSandbox, addr)
+	}
 	x.request.Fits = func(addr netip.Addr, stored json.RawMessage) bool {
 		pool := heir.PoolOf(decode(lease.Kept{Addr: addr, Detail: stored}, selection.Moved))
 		refusal := selection.MayHave(&x.in, selection.Moved, pool, addr)
@@ -51,6 +56,38 @@ func (x *addition) judgeKeptAddresses() {
 		}
 		return nil
 	}
+}
+
+func (x *addition) lacksInterface(ifname string) bool {
+	return holder.LacksInterface(holder.PodInterfaceNames(x.pod.Object), ifname)
+}
+
+// searchAssumedAddresses looks into the sandboxes for the addresses that this interface may get, and that a rebuilt journal
+// has on another interface of the pod. The endpoint of a starting pod lists them where an earlier pod had them.
+func (a *Agent) searchAssumedAddresses(ctx context.Context, x *addition) error {
+	if a.findInSandboxes == nil || !x.request.Sticky || x.isAhead() {
+		return nil
+	}
+	var assumed []netip.Addr
+	owner := x.request.Owner
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool {
+		return e.SandboxUnknown() && e.Sticky && e.Owner.PodUID == owner.PodUID && e.Owner != owner
+	}) {
+		k := selection.DecodeKept(lease.Kept{Addr: e.Addr, Interface: e.Owner.Interface, Detail: e.Detail}, selection.Kept)
+		mayMatch := !e.PoolKnown() || selection.NewHeir(&x.in, &x.selected).Judge(k).Match != lease.NoMatch
+		if mayMatch && !x.lacksInterface(k.Interface) {
+			assumed = append(assumed, e.Addr)
+		}
+	}
+	if len(assumed) == 0 {
+		return nil
+	}
+	found, err := a.findInSandboxes(ctx, assumed)
+	if err != nil {
+		return fmt.Errorf("the journal was lost, and the pod may have %v on another interface: %w", assumed, err)
+	}
+	x.inNoSandbox = slices.DeleteFunc(assumed, func(addr netip.Addr) bool { return slices.Contains(found, addr) })
+	return nil
 }
 
 // matchIfNetworkUnchanged returns the [lease.Request.Match] for a new sandbox of the same pod, before any pool is

@@ -47,6 +47,41 @@ func (h *sim) removePod(p *simPod) {
 	h.gone(p)
 }
 
+// The journal is lost after the first ADD of a pod whose networks are on other interfaces than its predecessor's.
+func TestScenarioOfAssumedInterfaces(t *testing.T) {
+	changes := func(before, after simTemplate) simScenario {
+		return simScenario{plays: simFeatures{racks: true}, script: func(h *sim) {
+			p, a := h.createWeb(before), h.nodeNamed("a")
+			h.runOn("a", p)
+			had := p.sandbox.addrs
+			p.set.template = after
+			p = h.deletePod(p)
+			h.bind(p, a)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.loseJournal(a)
+			h.expect(h.lostRecords() == 1 && len(p.sandbox.addrs) == 1, "the journal is lost between two ADDs")
+			sandbox := p.sandbox
+			h.round()
+			h.serve()
+			h.expect(p.sandbox == sandbox && sandbox.whole(p), "the pod starts in that sandbox")
+			for was, network := range before {
+				follows := func(ifname string) bool {
+					return after[ifname] == network && slices.Equal(p.sandbox.addrs[ifname], had[was])
+				}
+				h.expect(slices.ContainsFunc(p.interfaces, follows), "the address of %s follows its network", was)
+			}
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"AddressLeavesEth0ForALaterInterface": changes(simTemplate{simFirst: simStorage()}, simTemplate{"net1": simNet(), "net2": simStorage()}),
+		"TwoInterfacesExchangeTheirNetworks": changes(
+			simTemplate{"net1": simStorage(), "net2": simNet()}, simTemplate{"data": simRacks(), "net1": simNet(), "net2": simStorage()}),
+		"AddressInTheSandboxStaysOnItsInterface": changes(simTemplate{simFirst: simNet()}, simTemplate{simFirst: simNet(), "net1": simNet()}),
+	})
+}
+
 func TestKeeping(t *testing.T) {
 	addr, inStorage := netip.MustParseAddr("10.1.0.1"), simTemplate{simFirst: simStorage()}
 	request := func(retention string, replicas int32, then func(*sim, *simSet), stays bool) simScenario {
