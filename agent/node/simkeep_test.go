@@ -82,6 +82,31 @@ func TestScenarioOfAssumedInterfaces(t *testing.T) {
 	})
 }
 
+// A pod has finished, and neither a journal nor a block has its address any more.
+func TestScenarioOfFinishedPodWithALostAddress(t *testing.T) {
+	with := func(status func(*corev1.Pod)) simScenario {
+		return simScenario{script: func(h *sim) {
+			p := h.startUnnoticed(h.createWeb(inNet(false)), "a")
+			addr := p.addresses()[0]
+			h.finishPod(p)
+			h.update(p, status)
+			h.sendDels()
+			h.loseJournal(p.node)
+			h.api.Remove("ipblocks", lease.Name(lease.BlockOf(addr)))
+			h.waiveHomes(homeLostWithItsBlock, ofIdentity(p.name))
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.Has(addr) && len(p.node.disk.Entries()) == 0, "the endpoint has the address, and the journal is lost")
+			h.round()
+			e, _ = h.storedEndpoint(simNamespace, p.name)
+			h.expect(!e.Has(addr), "the endpoint lacks the address")
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"EndpointDropsItDespiteTheStatus": with(func(*corev1.Pod) {}),
+		"EndpointDropsItWithoutAPodIP":    with(func(pod *corev1.Pod) { pod.Status.PodIP, pod.Status.PodIPs = "", nil }),
+	})
+}
+
 func TestKeeping(t *testing.T) {
 	addr, inStorage := netip.MustParseAddr("10.1.0.1"), simTemplate{simFirst: simStorage()}
 	request := func(retention string, replicas int32, then func(*sim, *simSet), stays bool) simScenario {

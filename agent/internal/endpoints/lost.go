@@ -79,9 +79,9 @@ func (w *Writer) isRemovalDue(key string) bool {
 }
 
 // compareWithJournal returns the addresses of a pod's own SpiderEndpoint that the journal shows as released, and those
-// that only their blocks can decide. A pod that keeps its addresses may still ask for any of them until it runs.
+// that only their blocks can decide. A pod that keeps its addresses may still ask for any of them until it runs or ends.
 func (w *Writer) compareWithJournal(pod *corev1.Pod, e *lease.Endpoint) (lost, doubtful []netip.Addr) {
-	mayStillAsk := e.Sticky && pod.Status.PodIP == ""
+	mayStillAsk := e.Sticky && pod.Status.PodIP == "" && !cluster.HasTerminalPhase(pod)
 	if e.PodUID != string(pod.UID) || mayStillAsk || errors.Is(w.Lessee.Ready(), lease.ErrNotStarted) {
 		return nil, nil
 	}
@@ -122,7 +122,7 @@ func isPinnedFor(e *holder.Evidence, b *lease.Block) bool {
 // That can end at any time, so each repair asks again.
 func mayUseWithoutPin(pod *corev1.Pod, addr netip.Addr, b *lease.Block) bool {
 	if b.Claimable().Has(lease.Offset(addr)) { // The block may have been deleted by hand.
-		return holder.IsInPodStatus(pod, addr)
+		return holder.IsInPodStatus(pod, addr) && !cluster.HasTerminalPhase(pod)
 	}
 	pin, _ := b.PinAt(addr)
 	return pin.Holder().Kind == lease.HolderSeveralPods
