@@ -47,20 +47,28 @@ func (h *sim) removePod(p *simPod) {
 	h.gone(p)
 }
 
+// loseJournalAfterFirstAdd replaces a pod by one with other networks on the same node, which loses its journal after the
+// first ADD. It returns the new pod.
+func (h *sim) loseJournalAfterFirstAdd(p *simPod, networks simTemplate) *simPod {
+	n := p.node
+	p.set.template = networks
+	p = h.deletePod(p)
+	h.bind(p, n)
+	h.agents()
+	h.lookAfter(p)
+	h.drain()
+	h.loseJournal(n)
+	return p
+}
+
 // The journal is lost after the first ADD of a pod whose networks are on other interfaces than its predecessor's.
 func TestScenarioOfAssumedInterfaces(t *testing.T) {
 	changes := func(before, after simTemplate) simScenario {
 		return simScenario{plays: simFeatures{racks: true}, script: func(h *sim) {
-			p, a := h.createWeb(before), h.nodeNamed("a")
+			p := h.createWeb(before)
 			h.runOn("a", p)
 			had := p.sandbox.addrs
-			p.set.template = after
-			p = h.deletePod(p)
-			h.bind(p, a)
-			h.agents()
-			h.lookAfter(p)
-			h.drain()
-			h.loseJournal(a)
+			p = h.loseJournalAfterFirstAdd(p, after)
 			h.expect(h.lostRecords() == 1 && len(p.sandbox.addrs) == 1, "the journal is lost between two ADDs")
 			sandbox := p.sandbox
 			h.round()
@@ -134,15 +142,9 @@ func TestKeeping(t *testing.T) {
 	// movesToNet2 loses the journal after the ADD of eth0, and before the one for the network that has moved.
 	movesToNet2 := func(from string) simScenario {
 		return simScenario{script: func(h *sim) {
-			p, a := h.createWeb(simTemplate{from: simStorage()}), h.nodeNamed("a")
+			p := h.createWeb(simTemplate{from: simStorage()})
 			h.runOn("a", p)
-			p.set.template = simTemplate{simFirst: simNet(), "net2": simStorage()}
-			p = h.deletePod(p)
-			h.bind(p, a)
-			h.agents()
-			h.lookAfter(p)
-			h.drain()
-			h.loseJournal(a)
+			p = h.loseJournalAfterFirstAdd(p, simTemplate{simFirst: simNet(), "net2": simStorage()})
 			h.expect(h.lostRecords() == 1 && len(h.pinsOf(simNamespace, p.name)) == 2 && !p.uses(addr), "the journal is lost between two ADDs")
 			h.settle()
 			h.serve()
