@@ -186,6 +186,9 @@ func (h *sim) restorePods() {
 				return d.request.Pod.UID == p.uid && dranet.IsDRAInterfaceName(d.request.Interface)
 			})
 			p.node, p.sandbox, p.reported, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
+			if !cluster.HadSandbox(pod) {
+				p.ranWith = map[netip.Addr]bool{} // The pod has never run in the restored cluster.
+			}
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
 			}
@@ -390,6 +393,25 @@ func TestScenarioOfRestores(t *testing.T) {
 	playScenarios(t, map[string]simScenario{
 		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedFirst": missedDel("a", "b"),
 		"RunningPodKeepsItsAddressIfAMissedDelIsReplayedLast":  missedDel("b", "a"),
+		"MachineIsRenumberedIfItsPodComesBackUnstarted": {plays: simFeatures{machines: true}, script: func(h *sim) {
+			m := h.machine("vm0")
+			h.startMachine(m)
+			first := h.livePods(m)[0]
+			h.round()
+			snapshot := h.api.Version()
+			h.runOn("a", first)
+			had := first.addresses()[0]
+			h.restartMachineOn("a", m)
+			h.pause(time.Minute)
+			h.restoreEtcdTo(snapshot)
+			h.recover()
+			e, _ := h.storedEndpoint(simNamespace, m.name)
+			h.expect(e.Has(had) && e.PodUID != first.uid, "the endpoint names the later pod: %+v", e)
+			h.renumberInterface(first, "net1", "")
+			back := h.pods[first.name]
+			h.runOn("a", back)
+			h.expect(back.uid == first.uid && !back.uses(had), "the first pod starts with another address")
+		}},
 		"KubeletCorrectsAStatusFromBetweenTwoSandboxes": {script: func(h *sim) {
 			p := h.createWeb(inNet(false))
 			h.runOn("a", p)
