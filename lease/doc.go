@@ -94,7 +94,8 @@
 // A pin keeps an address from other pods, and the endpoint says which pins of a name are its addresses. It is the only
 // object of that name, so only its guarded write can decide between two placements (model/README.md). An address is given up
 // by writing the endpoint without it. So while the pod that an endpoint names exists, only its agent takes an address out,
-// even one without a pin. A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
+// even one without a pin. A virtual machine's pod counts only if it has the launcher's label and the machine exists.
+// A missing endpoint gives up no leased address of a pod that its StatefulSet wants:
 // collector or lessee write it again. An endpoint counts only with its pin. A lessee whose own journal says that an
 // earlier pod of the identity had an address needs only pin and lease for it. But an endpoint that another node has written
 // goes before the journal, because the identity may have got another address there.

@@ -64,6 +64,7 @@ func (x *addition) lacksInterface(ifname string) bool {
 
 // searchAssumedAddresses looks into the sandboxes for the addresses that this interface may get, and that a rebuilt journal
 // has on another interface of the pod. The endpoint of a starting pod lists them where an earlier pod had them.
+// The result holds for this ADD only: the sandbox is incomplete, and the other interface may still ask for its address.
 func (a *Agent) searchAssumedAddresses(ctx context.Context, x *addition) error {
 	if a.findInSandboxes == nil || !x.request.Sticky || x.isAhead() {
 		return nil
