@@ -553,6 +553,8 @@
 //     IPAMClaim have changed since the snapshot. Of two journals with different addresses for one interface, the last replay
 //     wins if the pod of one is not recorded, as by an earlier release or after the loss of a journal. A pod that an
 //     earlier restore has brought back counts as earlier than the pods that had followed it.
+//   - An ADD that gets a kept address in another network or on another interface does not wait for the endpoint's write. If
+//     the pod is replaced before that write, by one with yet other networks on another node, the earlier record decides.
 //   - The StatefulSet is deleted before a controller has noted its retention in the endpoints, and that controller
 //     ends or misses the deletion.
 //   - A deletion with --cascade=orphan is noticed by the controller, or by the agent of a pod that runs. If neither

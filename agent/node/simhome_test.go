@@ -275,10 +275,20 @@ func (h *sim) settleHomes() {
 		}
 		e, ok := h.storedEndpoint(simNamespace, at.identity)
 		p := h.every[home.unrecorded]
-		if ok && e.PodUID == home.unrecorded && p.sandbox.whole(p) && p.reported == p.sandbox && isExactly(&e, p) {
+		if ok && e.PodUID == home.unrecorded && p.sandbox.whole(p) && p.reported == p.sandbox && isExactly(&e, p) && !h.recordsFormerNetwork(p, at, home) {
 			h.home[at] = simHome{addr: home.addr, network: home.network}
 		}
 	}
+}
+
+// recordsFormerNetwork reports whether the endpoint has a home in another network than it was last answered in. The ADD of
+// one interface writes the endpoint without the changes of the others.
+func (h *sim) recordsFormerNetwork(p *simPod, at simPlace, home simHome) bool {
+	was := h.recordOf(p, home.addr)
+	if was.Network == selection.UnnamedNetwork || dranet.IsDRAInterfaceName(at.ifname) {
+		return false
+	}
+	return selection.KnownAndDifferent(was.Network, home.network.name) || selection.KnownAndDifferent(was.Link, home.network.link)
 }
 
 // isExactly reports whether an endpoint has the addresses of a pod's sandbox, and no others.

@@ -62,6 +62,36 @@ func TestScenarioOfEqualAddresses(t *testing.T) {
 	playScenarios(t, scenarios)
 }
 
+// A pod gets its kept address in a renamed network, and the ADD of its new interface writes the endpoint.
+func TestScenarioOfUnrecordedNetwork(t *testing.T) {
+	renamed := simNet()
+	renamed.name = "renamed"
+	start := func(h *sim) *simPod {
+		p := h.createWeb(simTemplate{simFirst: renamed})
+		h.runOn("b", p)
+		p = h.replaceUnrecorded(p, "a", simTemplate{simFirst: simNet(), "net1": simNet()})
+		e, _ := h.storedEndpoint(simNamespace, p.name)
+		h.expect(e.PodUID == p.uid && h.recordOf(p, p.sandbox.addrs[simFirst][0]).Network == renamed.name, "the endpoint has the pod and the old name")
+		return p
+	}
+	playScenarios(t, map[string]simScenario{
+		"InterfaceKeepsItsAddressOnceTheNetworkIsRecorded": {script: func(h *sim) {
+			p := start(h)
+			h.allOf(p.node)
+			h.check()
+			h.expect(h.home[simPlace{p.name, simFirst, true}].unrecorded == "", "the judge demands the address again")
+			had := p.sandbox.addrs[simFirst][0]
+			h.expect(h.replaceUnrecorded(p, "c", simTemplate{simFirst: simNet()}).uses(had), "the pod keeps %s", had)
+		}},
+		"SecondChangeBeforeThatGoesByTheOldRecord": {script: func(h *sim) {
+			p := start(h)
+			h.check()
+			inNet := p.sandbox.addrs["net1"][0]
+			h.expect(h.replaceUnrecorded(p, "c", simTemplate{simFirst: simNet()}).uses(inNet), "the pod gets %s, which is recorded in its network", inNet)
+		}},
+	})
+}
+
 // runWithEqualAddresses runs a pod on node a, with the interfaces net2 and net3 in one network.
 func (h *sim) runWithEqualAddresses() *simPod {
 	p := h.createWeb(simTemplate{"net2": simNet(), "net3": simNet()})
