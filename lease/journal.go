@@ -125,6 +125,10 @@ func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
 // ADD cannot be answered without them.
 func (e *Entry) PoolKnown() bool { return e.Detail != nil }
 
+// mayBeCopy reports whether a rebuilt journal has an address that neither a pin nor a record of its pool confirms, such
+// as one from the network status that a pod was restored with.
+func (e *Entry) mayBeCopy() bool { return e.SandboxUnknown() && !e.PoolKnown() && !e.Sticky }
+
 // UnknownSandbox stands for the sandbox of an address that was in use when the
 // journal was lost. It is not a valid container ID (CNI spec, "Parameters").
 const UnknownSandbox = "?"

@@ -289,7 +289,7 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
 		return nil, err
 	}
-	got, missing := l.reserveOwnedAddrs(&r)
+	got, missing := l.reserveOwnedAddrs(&r, r.Families, !r.Sticky)
 	defer l.unreserveAddrs(got)
 	if len(missing) > 0 {
 		if err := l.Ready(); err != nil {
@@ -428,11 +428,13 @@ func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), er
 // of each IP family that still lacks an address. It reserves the addresses, so that neither a late DEL nor
 // the end of a cool-down frees them meanwhile. No read from the cluster is needed for a known pod UID: a pin
 // was confirmed before its entry was written, and a cooling address last belonged to this pod.
-func (l *Lessee) reserveOwnedAddrs(r *Request) (got []Entry, missing [][]Pool) {
+//
+// withCopies also admits an address that the pod may never have had ([Entry.mayBeCopy]). A kept address goes before it.
+func (l *Lessee) reserveOwnedAddrs(r *Request, families [][]Pool, withCopies bool) (got []Entry, missing [][]Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, pools := range r.Families {
-		e, ok := l.bestEntryForRequest(r, pools)
+	for _, pools := range families {
+		e, ok := l.bestEntryForRequest(r, pools, withCopies)
 		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) })
 		if ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
 			e.Detail = pools[i].Detail(e.Addr)
@@ -450,9 +452,9 @@ func (l *Lessee) reserveOwnedAddrs(r *Request) (got []Entry, missing [][]Pool) {
 // bestEntryForRequest returns the journal entry of the request's pod and interface in the IP family of pools. It
 // prefers an address in use to an address that an earlier sandbox released and that is cooling down. If the
 // pools have changed, several addresses may be cooling down, and the latest wins. The caller holds l.mu.
-func (l *Lessee) bestEntryForRequest(r *Request, pools []Pool) (best Entry, ok bool) {
+func (l *Lessee) bestEntryForRequest(r *Request, pools []Pool, withCopies bool) (best Entry, ok bool) {
 	for _, e := range l.entries {
-		if !l.canEntryAnswerRequest(&e, r, pools) {
+		if !l.canEntryAnswerRequest(&e, r, pools) || e.mayBeCopy() && !withCopies {
 			continue
 		}
 		isNewerInSameState := e.State == best.State && enteredStateLater(&e, &best)

@@ -41,7 +41,7 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
 		return err
 	}
-	got, missing := l.reserveOwnedAddrs(&r)
+	got, missing := l.reserveOwnedAddrs(&r, r.Families, true)
 	defer l.unreserveAddrs(got)
 	isAnswered := func(e *Entry) bool { return e.Owner == r.Owner && e.Answered() }
 	if len(missing) == 0 || len(l.Where(isAnswered)) > 0 {
@@ -142,6 +142,8 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 				left = nil
 			}
 		}
+		copies, left := l.reserveOwnedAddrs(r, left, true)
+		found = append(found, copies...)
 		// The collector takes an address for given up if a pod runs and its endpoint lacks it.
 		if needsEndpoint := len(left) > 0 || r.foundUnlisted; err == nil && needsEndpoint {
 			var fresh []Entry

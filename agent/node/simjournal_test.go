@@ -99,6 +99,60 @@ func TestScenarioOfLostJournals(t *testing.T) {
 	})
 }
 
+// A restored pod's network status names an address that its node still leases, and the node loses its journal.
+func TestScenarioOfCopiedNetworkStatus(t *testing.T) {
+	inStorage := simTemplate{simFirst: simStorage()}
+	runOther := func(h *sim) *simPod {
+		other := h.createPod(simNamespace, "other", inStorage)
+		h.runOn("a", other)
+		return other
+	}
+	expectStartWith := func(h *sim, want netip.Addr, p, other *simPod) {
+		copied := other.addresses()[0]
+		h.removePod(other)
+		h.collectOwned()
+		h.loseJournal(p.node)
+		h.boot(p.node)
+		h.drain()
+		h.expect(h.lostRecords() == 1 && p.node.hasAssigned(copied), "the rebuilt journal has the copied address")
+		h.serve()
+		h.expect(p.uses(want), "the pod has %s", want)
+		h.round()
+		p = h.deletePod(p)
+		h.runOn("c", p)
+		h.expect(p.uses(want), "the next pod has it too")
+	}
+	playScenarios(t, map[string]simScenario{
+		"AddressOfAnEarlierSandboxGoesFirst": {script: func(h *sim) {
+			other, p := runOther(h), h.createWeb(simTemplate{simFirst: simStorage(), "net1": simNet()})
+			h.markAsRestored(p, other.addresses()[0])
+			h.bind(p, other.node)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			had := p.sandbox.addrs[simFirst][0]
+			h.kill(p)
+			expectStartWith(h, had, p, other)
+		}},
+		"AddressOfAPredecessorOnAnotherNodeGoesFirst": {script: func(h *sim) {
+			other, p := runOther(h), h.createWeb(inStorage)
+			h.runOn("b", p)
+			had := p.addresses()[0]
+			p = h.deletePod(p)
+			h.markAsRestored(p, other.addresses()[0])
+			h.bind(p, other.node)
+			expectStartWith(h, had, p, other)
+		}},
+		"PodWithoutAKeptAddressGetsTheCopiedOne": {script: func(h *sim) {
+			other, p := runOther(h), h.createWeb(inStorage)
+			copied := other.addresses()[0]
+			h.markAsRestored(p, copied)
+			h.bind(p, other.node)
+			expectStartWith(h, copied, p, other)
+		}},
+	})
+}
+
 func (n *simNode) hasAssigned(addr netip.Addr) bool {
 	return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Assigned })
 }
