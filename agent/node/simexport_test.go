@@ -113,6 +113,12 @@ func (h *sim) markAsRestored(p *simPod, addr netip.Addr) {
 	}
 }
 
+// namesCopy reports whether a pod from a backup has an address in its network status.
+func (h *sim) namesCopy(p *simPod, addr netip.Addr) bool {
+	pod := h.objectOf(p)
+	return h.fromBackup[p.uid] && pod != nil && strings.Contains(pod.Annotations[nadv1.NetworkStatusAnnot], simJSON(addr))
+}
+
 // giveUpAwaited deletes the endpoints that still await their first pod.
 func (h *sim) giveUpAwaited() {
 	for _, e := range h.storedEndpoints() {

@@ -153,6 +153,33 @@ func TestScenarioOfCopiedNetworkStatus(t *testing.T) {
 	})
 }
 
+// No Multus replaces the network status of a restored pod, which runs with another address on a replaced Node.
+func TestScenarioOfCopiedNetworkStatusOnAReplacedNode(t *testing.T) {
+	playScenarios(t, map[string]simScenario{
+		"LeaseOfTheCopiedAddressEndsWithThePod": {script: func(h *sim) {
+			first := h.createPod(simNamespace, "first", inNet(false))
+			h.runOn("a", first)
+			copied, n := first.addresses()[0], first.node
+			gone := n.uid(h)
+			isLeased := func() bool {
+				return new(h.blocksByPrefix()[lease.BlockOf(copied)]).LeasedTo(gone).Has(lease.Offset(copied))
+			}
+			h.replace(n)
+			n.off = false
+			p := h.createPod(simNamespace, "restored", inNet(false))
+			h.markAsRestored(p, copied)
+			h.round()
+			h.runOn("a", p)
+			h.pause(2 * h.config.HoldDown.Duration)
+			h.expect(!p.uses(copied) && isLeased(), "the annotation keeps the lease")
+			h.checkUnhindered()
+			h.removePod(p)
+			h.settle()
+			h.expect(!isLeased(), "the lease ends")
+		}},
+	})
+}
+
 func (n *simNode) hasAssigned(addr netip.Addr) bool {
 	return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Assigned })
 }
