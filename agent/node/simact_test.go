@@ -332,14 +332,18 @@ func (h *sim) powerOff(n *simNode) {
 	h.vanishAt(n)
 	h.emptyNetns(n)
 	if h.random.IntN(3) == 0 {
-		h.logf("the disk of node %s is replaced", n.name)
-		h.count("disk replaced")
-		n.disk.Replace()
-		n.diskOf = ""
-		for _, p := range h.pods {
-			if p.node == n {
-				p.nics = nil // DRANET has lost its record too
-			}
+		h.replaceDisk(n)
+	}
+}
+
+func (h *sim) replaceDisk(n *simNode) {
+	h.logf("the disk of node %s is replaced", n.name)
+	h.count("disk replaced")
+	n.disk.Replace()
+	n.diskOf = ""
+	for _, p := range h.pods {
+		if p.node == n {
+			p.nics = nil // DRANET has lost its record too
 		}
 	}
 }

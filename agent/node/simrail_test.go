@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // A pool has a part of one address for each node. Nodes are replaced, and get other numbers, also the number of another
@@ -117,6 +118,13 @@ func (h *sim) moveNICs(p *simPod) {
 	}
 }
 
+// awaitsNIC reports whether DRANET has yet to get the address of one of the pod's NICs. The kubelet makes no sandbox until then.
+func (p *simPod) awaitsNIC() bool {
+	return slices.ContainsFunc(p.interfaces, func(ifname string) bool {
+		return dranet.IsDRAInterfaceName(ifname) && p.sandbox.addrs[ifname] == nil
+	})
+}
+
 // releaseNICs has the requests sent with which DRANET releases the addresses of a pod's NICs.
 func (h *sim) releaseNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
@@ -192,5 +200,65 @@ func TestScenarioOfNICs(t *testing.T) {
 			h.settle()
 			h.expect(!h.isLeased(addr), "its lease ends with the pod")
 		}},
+	})
+}
+
+// A StatefulSet's pod has two NICs, and DRANET asks for one after the other.
+func TestScenarioOfTwoNICs(t *testing.T) {
+	first, second := simNICOf(simRail()), simNICOf(simStorage())
+	plays := simFeatures{nics: true, parts: true}
+	start := func(h *sim) (*simPod, netip.Addr) {
+		p := h.createWeb(simTemplate{first: simRail(), second: simStorage(), simFirst: simNet()})
+		h.runOn("a", p)
+		return p, p.nics[second][0]
+	}
+	isListed := func(h *sim, p *simPod, addr netip.Addr) bool {
+		e, _ := h.storedEndpoint(simNamespace, p.name)
+		return e.Has(addr)
+	}
+	// The pod's status still shows the sandbox from before the reboot.
+	afterReboot := func(change func(*sim, *simNode)) simScenario {
+		return simScenario{plays: plays, script: func(h *sim) {
+			p, addr := start(h)
+			h.crash(p.node)
+			h.kill(p)
+			h.replaceDisk(p.node)
+			change(h, p.node)
+			h.boot(p.node)
+			h.drain()
+			h.allOf(p.node)
+			reported := p.reported
+			p.reported = nil
+			h.lookAfter(p)
+			h.drain()
+			h.expect(len(p.nics) == 1 && p.nics[first] != nil && cluster.HasSandbox(h.objectOf(p)), "only the first NIC has asked")
+			h.allOf(p.node)
+			h.expect(isListed(h, p, addr), "the endpoint still has the address of the second NIC")
+			p.reported = reported
+			h.serve()
+			h.expect(p.uses(addr), "the NIC has it again")
+		}}
+	}
+	losesSecond := func(searches bool) simScenario {
+		return simScenario{plays: plays, script: func(h *sim) {
+			p, addr := start(h)
+			if !searches {
+				p.node.agent.endpoints.FindInSandboxes = nil
+			}
+			p.set.template = simTemplate{first: simRail(), simFirst: simNet()}
+			p = h.deletePod(p)
+			h.runOn("a", p)
+			h.round()
+			h.expect(!isListed(h, p, addr) && h.pinAt(addr).Identity.Pod == "", "the address is released")
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"SecondKeepsItsAddressOnANewDisk": afterReboot(func(*sim, *simNode) {}),
+		"SecondKeepsItsAddressOnANewNode": afterReboot(func(h *sim, n *simNode) {
+			h.api.Remove("nodes", n.name)
+			h.register(n)
+		}),
+		"NextPodGivesUpTheSecond":                   losesSecond(true),
+		"NextPodGivesUpTheSecondWithoutNodeNetwork": losesSecond(false),
 	})
 }

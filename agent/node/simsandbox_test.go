@@ -195,6 +195,6 @@ func (h *sim) checkLeft(holders map[netip.Addr]*simPod) {
 func (h *sim) findOn(n *simNode, addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), func(addr netip.Addr) bool {
 		isLeft := slices.ContainsFunc(h.left, func(l *simLeft) bool { return l.pod.node == n && (&simPod{sandbox: l.sandbox}).uses(addr) })
-		return !isLeft && !slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.node == n && p.uses(addr) })
+		return !isLeft && !slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.node == n && p.uses(addr) && !p.awaitsNIC() })
 	})
 }

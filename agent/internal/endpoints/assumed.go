@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -51,7 +52,13 @@ func (w *Writer) dropAssumedAddresses(ctx context.Context, namespace, name strin
 	if len(assumed) == 0 {
 		return nil
 	}
-	found, err := w.FindInSandboxes(ctx, assumed)
+	sought := slices.Clone(assumed)
+	for _, a := range e.Addresses {
+		if dranet.IsDRAInterfaceName(a.Interface) && !slices.Contains(sought, a.Addr) {
+			sought = append(sought, a.Addr)
+		}
+	}
+	found, err := w.FindInSandboxes(ctx, sought)
 	if err != nil {
 		return err
 	}
@@ -59,6 +66,7 @@ func (w *Writer) dropAssumedAddresses(ctx context.Context, namespace, name strin
 	for _, a := range e.Addresses {
 		if slices.Contains(found, a.Addr) {
 			progress.missingAddresses[a.Interface] = 0
+			progress.allNICsHaveAsked = progress.allNICsHaveAsked || dranet.IsDRAInterfaceName(a.Interface)
 		}
 	}
 	listed := len(e.Addresses)

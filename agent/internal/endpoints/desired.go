@@ -141,6 +141,9 @@ type cniAddProgress struct {
 	// mayLackGroupNetworks is set if the pod's namespace names a group of networks for its pods, and the
 	// admission webhook may have failed to add those networks to this pod.
 	mayLackGroupNetworks bool
+	// allNICsHaveAsked is set once a sandbox has one of the pod's NICs, because DRANET asks for all of them before the
+	// sandbox is made. The pod's status may be from before a reboot, so it stands in only if sandboxes cannot be searched.
+	allNICsHaveAsked bool
 }
 
 func (w *Writer) cniAddProgressOf(pod *corev1.Pod, entries []lease.Entry) *cniAddProgress {
@@ -154,6 +157,8 @@ func (w *Writer) cniAddProgressOf(pod *corev1.Pod, entries []lease.Entry) *cniAd
 			s.missingAddresses[e.Owner.Interface]--
 		}
 	}
+	isAnsweredNIC := func(e lease.Entry) bool { return e.Answered() && dranet.IsDRAInterfaceName(e.Owner.Interface) }
+	s.allNICsHaveAsked = w.FindInSandboxes == nil && cluster.PodAtOf(pod).Started && slices.ContainsFunc(entries, isAnsweredNIC)
 	return s
 }
 
@@ -210,7 +215,7 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 	case s.pod.Spec.HostNetwork:
 		return s.isPodRunning()
 	case dranet.IsDRAInterfaceName(a.Interface):
-		return s.podLacksDRANETNIC(a.Interface)
+		return s.allNICsHaveAsked || s.podLacksResourceClaim(a.Interface)
 	case s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface:
 		return false
 	case holder.LacksInterface(s.interfaces, a.Interface):
@@ -221,13 +226,8 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == ""
 }
 
-// podLacksDRANETNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
-func (s *cniAddProgress) podLacksDRANETNIC(ifname string) bool {
-	for other := range s.missingAddresses {
-		if dranet.IsDRAInterfaceName(other) && s.isPodRunning() {
-			return true
-		}
-	}
+// podLacksResourceClaim reports whether the pod has no ResourceClaim for a NIC of DRANET.
+func (s *cniAddProgress) podLacksResourceClaim(ifname string) bool {
 	allAreCached := len(s.pod.Spec.ResourceClaims) <= bounded.Interfaces
 	return allAreCached && !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
 		if dranet.MayBelongToResourceClaim(ifname, c.Name) {
