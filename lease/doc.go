@@ -500,7 +500,7 @@
 //     finished and the caller finds them in no sandbox, and not by a DEL. One that does not match the network of a later ADD
 //     is replaced, and stays as long, unless it is pinned and in no sandbox. The network status of a pod that has never started may be a
 //     copy, so it keeps an address from other pods, but only an ADD that asks for that address gets it. A StatefulSet's
-//     pod gets it only if no address is kept for it. It is then pinned after the answer, as in an adoption, because an
+//     pod gets it only if no address is kept for it. Then it is pinned after the answer, as in an adoption, because an
 //     unknown sandbox may be using it. A starting pod's kept address follows its network to another interface only if
 //     the pod lacks the former interface, or the caller finds the address in no sandbox ([Request.LacksAddress]).
 //   - A node that is cut off during a restore of etcd. It goes on assigning the free
