@@ -141,7 +141,8 @@ func (h *sim) giveUpAwaited() {
 // has no address of Holdfast. Only an endpoint would tell the collector which object the pod belongs to.
 func (h *sim) isGivenUpForOperatorsPod(pin lease.Pin) bool {
 	p := h.pods[pin.Identity.Pod]
-	return h.plays.exports && p != nil && p.set != nil && p.set.operator && len(p.interfaces) == 0
+	s, _ := h.setOf(pin.Identity.Pod)
+	return h.plays.exports && p != nil && s != nil && s.operator && (p.set == s || p.optedOut) && len(p.interfaces) == 0
 }
 
 // checkAwaited fails if an awaited address that no node leases has lost its pin while its endpoint stayed.
