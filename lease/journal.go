@@ -125,9 +125,12 @@ func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
 // ADD cannot be answered without them.
 func (e *Entry) PoolKnown() bool { return e.Detail != nil }
 
-// mayBeCopy reports whether a rebuilt journal has an address that neither a pin nor a record of its pool confirms, such
-// as one from the network status that a pod was restored with.
-func (e *Entry) mayBeCopy() bool { return e.SandboxUnknown() && !e.PoolKnown() && !e.Sticky }
+// isRebuiltWithoutPool reports whether a rebuilt journal has an address, but no record of its pool.
+func (e *Entry) isRebuiltWithoutPool() bool { return e.SandboxUnknown() && !e.PoolKnown() }
+
+// mayBeCopy reports whether no pin confirms such an address either. It may come from the network status that a pod was
+// restored with.
+func (e *Entry) mayBeCopy() bool { return e.isRebuiltWithoutPool() && !e.Sticky }
 
 // UnknownSandbox stands for the sandbox of an address that was in use when the
 // journal was lost. It is not a valid container ID (CNI spec, "Parameters").

@@ -436,7 +436,7 @@ func (l *Lessee) reserveOwnedAddrs(r *Request, families [][]Pool, withCopies boo
 	for _, pools := range families {
 		e, ok := l.bestEntryForRequest(r, pools, withCopies)
 		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) })
-		if ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
+		if ok && i >= 0 && e.isRebuiltWithoutPool() {
 			e.Detail = pools[i].Detail(e.Addr)
 		}
 		if ok {
@@ -476,7 +476,7 @@ func (l *Lessee) canEntryAnswerRequest(e *Entry, r *Request, pools []Pool) bool 
 		return false
 	case l.hasLeaseMoved(e):
 		return false // Another node has taken the lease: see [Lessee.Tidy].
-	case !e.PoolKnown() && e.SandboxUnknown() && !(slices.Contains(r.Chosen, e.Addr) && anyPoolContains(pools, e.Addr)):
+	case e.isRebuiltWithoutPool() && !(slices.Contains(r.Chosen, e.Addr) && anyPoolContains(pools, e.Addr)):
 		return false // An ADD cannot return an address of an unknown pool, unless the request names the pool.
 	case e.State == Cooling:
 		_, pinned := l.cachedPin(e.Addr) // A cooling address may be pinned after a restore of etcd.

@@ -2,6 +2,7 @@ package lease_test
 
 import (
 	"encoding/json"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -104,6 +105,35 @@ func TestAddAfterALostJournalGetsItsStaticAddressAlthoughItsPoolWasNotKnown(t *t
 		if got := a.OfPod(web.owner().PodUID); len(got) != 1 || !got[0].PoolKnown() {
 			w.Errorf("the journal has %+v, want the address with its pool", got)
 		}
+	})
+}
+
+// A restored pod's network status names an IPv4 address of its node, and no IPv6 address.
+func TestPreparationPutsNoCopiedAddressBeforeAKeptOne(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		v4, v6 := pool("v4", 0, "10.0.0.0-10.0.0.15"), pool("v6", 0, "fd00::-fd00::f")
+		kept, copied := b.add(w.member("web-0", b), v4, v6), a.add(w.pod("other", a), v4).addrs[0]
+		b.del(kept)
+		web := w.member("web-0", a)
+		a.disk.Replace()
+		a.boot()
+		inUse := []lease.Entry{{Addr: copied, State: lease.Assigned, Owner: web.owner(), Container: lease.UnknownSandbox, Namespace: namespace, Pod: web.name}}
+		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
+			w.Fatal(err)
+		}
+		a.Trust(time.Now().Add(time.Hour))
+		r := web.request("", v4, v6)
+		r.Chosen = []netip.Addr{copied}
+		if err := a.Prepare(w.Context(), r); err != nil {
+			w.Fatal(err)
+		}
+		r.Container = "next"
+		got, err := a.Acquire(w.Context(), r)
+		if err != nil || len(got) != 2 {
+			w.Fatalf("got %v, %v", got, err)
+		}
+		w.wantAddrs([]netip.Addr{got[0].Addr, got[1].Addr}, kept.addrs)
 	})
 }
 

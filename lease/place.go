@@ -41,7 +41,7 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
 		return err
 	}
-	got, missing := l.reserveOwnedAddrs(&r, r.Families, true)
+	got, missing := l.reserveOwnedAddrs(&r, r.Families, true) // The ADD chooses between a copied and a kept address.
 	defer l.unreserveAddrs(got)
 	isAnswered := func(e *Entry) bool { return e.Owner == r.Owner && e.Answered() }
 	if len(missing) == 0 || len(l.Where(isAnswered)) > 0 {
