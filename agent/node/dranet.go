@@ -86,8 +86,7 @@ func (a *Agent) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest) (
 
 // isFirstNICOfPod reports whether a request is for a NIC of a pod of which no NIC has got an address yet.
 func (a *Agent) isFirstNICOfPod(q *cni.AddRequest) bool {
-	isAnsweredNIC := func(e lease.Entry) bool { return e.Answered() && dranet.IsDRAInterfaceName(e.Owner.Interface) }
-	return dranet.IsDRAInterfaceName(q.Interface) && !slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), isAnsweredNIC)
+	return dranet.IsDRAInterfaceName(q.Interface) && !dranet.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 }
 
 func (a *Agent) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {

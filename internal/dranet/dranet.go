@@ -99,6 +99,11 @@ type NIC struct{ Interface, Device, Profile string }
 // IsDRAInterfaceName reports whether a recorded interface name stands for a DRANET NIC.
 func IsDRAInterfaceName(ifname string) bool { return strings.HasPrefix(ifname, InterfaceNamePrefix) }
 
+// HasAnsweredNIC reports whether one of a pod's journal entries has answered a request for a NIC.
+func HasAnsweredNIC(entries []lease.Entry) bool {
+	return slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Answered() && IsDRAInterfaceName(e.Owner.Interface) })
+}
+
 // PoolNamesInProfile splits a DRANET profile, which is a comma-separated list of pool names.
 func PoolNamesInProfile(profile string) []string {
 	return strings.Fields(strings.ReplaceAll(profile, ",", " "))

@@ -157,8 +157,7 @@ func (w *Writer) cniAddProgressOf(pod *corev1.Pod, entries []lease.Entry) *cniAd
 			s.missingAddresses[e.Owner.Interface]--
 		}
 	}
-	isAnsweredNIC := func(e lease.Entry) bool { return e.Answered() && dranet.IsDRAInterfaceName(e.Owner.Interface) }
-	s.allNICsHaveAsked = w.FindInSandboxes == nil && cluster.PodAtOf(pod).Started && slices.ContainsFunc(entries, isAnsweredNIC)
+	s.allNICsHaveAsked = w.FindInSandboxes == nil && cluster.PodAtOf(pod).Started && dranet.HasAnsweredNIC(entries)
 	return s
 }
 
