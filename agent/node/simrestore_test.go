@@ -462,6 +462,30 @@ func TestScenarioOfRestores(t *testing.T) {
 			h.settle()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
 		}},
+		"StatelessPodThatIsBoundAgainGetsItsEndpoint": {script: func(h *sim) {
+			p := h.createPod(simNamespace, "moved", inNet(false))
+			snapshot, former := h.api.Version(), h.nodes[1]
+			h.round() // The agents notice a restore only if the Lease was renewed since the snapshot.
+			h.bind(p, former)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.writeEndpoint(former) // The request is under way during the restore.
+			h.restoreEtcdTo(snapshot)
+			h.drain()
+			p = h.pods[p.name]
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(p.node == nil && e.PodUID == p.uid && e.Node == former.name, "the endpoint names the pod on its former node")
+			h.recover()
+			h.settle()
+			h.round()
+			_, stays := h.storedEndpoint(simNamespace, p.name)
+			h.expect(!stays, "the former node deletes the endpoint, and the controller does not bring it back")
+			h.runOn("c", p)
+			h.settle()
+			e, _ = h.storedEndpoint(simNamespace, p.name)
+			h.expect(e.Node == "c" && e.Has(p.addresses()[0]), "the endpoint has the pod's address on its new node")
+		}},
 		"EndpointIsWrittenAgainForTheLaterPodOfItsName": {script: func(h *sim) {
 			first := h.createWeb(simTemplate{simFirst: simStorage()})
 			h.runOn("a", first)

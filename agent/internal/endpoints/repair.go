@@ -40,6 +40,11 @@ func (w *Writer) EnqueueOutdated() {
 			w.Enqueue(e.Namespace, e.Pod)
 		}
 	}
+	for _, e := range w.View.all() {
+		if w.namesAbsentPod(&e) {
+			w.Enqueue(e.Namespace, e.Pod)
+		}
+	}
 	for _, pod := range w.Pods.All() {
 		entries := journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)]
 		if _, assumed := w.assumedAddresses(pod, entries); len(assumed) > 0 || w.mayListLostAddress(pod) || w.needsRepair(pod, entriesForEndpoint(entries)) {
@@ -82,7 +87,7 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 func (w *Writer) reconcileWithoutAssignedAddresses(ctx context.Context, namespace, name string, pod *corev1.Pod) error {
 	switch {
 	case pod == nil:
-		return w.restoreEndpointOfRetainedAddresses(ctx, namespace, name)
+		return errors.Join(w.deleteEndpointOfAbsentPod(ctx, namespace, name), w.restoreEndpointOfRetainedAddresses(ctx, namespace, name))
 	case pod.DeletionTimestamp != nil:
 		return errors.Join(w.deleteEndpointOfLeavingPod(ctx, pod), w.restoreEndpointOfRetainedAddresses(ctx, namespace, name))
 	case cluster.HasTerminalPhase(pod):

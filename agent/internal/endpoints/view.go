@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -153,6 +154,13 @@ func (v *CachingClient) get(name types.NamespacedName) (e lease.Endpoint, ok boo
 	defer v.mu.Unlock()
 	e, ok = v.cached[name]
 	return e, ok
+}
+
+// all returns the cached endpoints.
+func (v *CachingClient) all() []lease.Endpoint {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Collect(maps.Values(v.cached))
 }
 
 // hasNoUnansweredUpdate reports whether this agent has no unanswered update of the endpoint that could still

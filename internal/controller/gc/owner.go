@@ -90,7 +90,7 @@ func (r *reconciler) restoreRunningPodEndpoint(ctx context.Context, deleted leas
 		return nil
 	case err != nil:
 		return fmt.Errorf("read pod %s/%s: %w", deleted.Namespace, deleted.Pod, err)
-	case string(pod.UID) != deleted.PodUID || !cluster.WouldRecreateSandbox(pod):
+	case string(pod.UID) != deleted.PodUID || pod.Spec.NodeName != deleted.Node || !cluster.WouldRecreateSandbox(pod):
 		return nil
 	}
 	return r.collector.createEndpointIfAbsent(ctx, deleted)
