@@ -88,3 +88,20 @@ func TestUpdateThatIsRefusedAsInvalidIsNotRepeated(t *testing.T) {
 		a.add(w.member("web-1", a), p)
 	})
 }
+
+// The pod has lost the owner that made it a virtual machine's.
+func TestAddressOfAMachineAnswersNoRequestOfItsPodUnderAnotherName(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.0-10.0.0.15")
+		launcher := w.member("launcher", a)
+		launcher.machine = "vm"
+		kept := a.add(launcher, p)
+		a.del(kept)
+		launcher.machine, launcher.sticky = "", false
+		if got := a.add(launcher, p); got.addrs[0] == kept.addrs[0] {
+			w.Errorf("the pod got the machine's address %v", got.addrs)
+		}
+		a.wantState(kept.addrs[0], lease.Retained)
+	})
+}

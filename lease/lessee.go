@@ -474,6 +474,8 @@ func (l *Lessee) canEntryAnswerRequest(e *Entry, r *Request, pools []Pool) bool 
 	switch {
 	case e.Owner != r.Owner || !isFamilyOfPools(pools, e.Addr):
 		return false
+	case e.Sticky && !e.Identity().Same(r.identity()):
+		return false // The pod's owner has changed, and the address stays with the holder of its pin.
 	case l.hasLeaseMoved(e):
 		return false // Another node has taken the lease: see [Lessee.Tidy].
 	case e.isRebuiltWithoutPool() && !(slices.Contains(r.Chosen, e.Addr) && anyPoolContains(pools, e.Addr)):

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -18,8 +17,7 @@ const keptNameTimeout = time.Second
 // has become of its owner. A pod that a StatefulSet could adopt, and whose object does not say that it was one's, keeps
 // addresses if its name does already. No other pod costs a request.
 func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) identity.Identity {
-	id, rules := pod.Identity, a.config.Identities()
-	id.Sticky = id.Sticky || a.hasKeptAddress(pod)
+	id, rules := a.identityByKeptAddress(pod), a.config.Identities()
 	if id.Sticky || !rules.StatefulSets || !identity.IsAdoptable(pod.Object) || rules.DeclinesKeptAddresses(pod.Object) {
 		return id
 	}
@@ -31,10 +29,19 @@ func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) iden
 	return id
 }
 
-// hasKeptAddress reports whether an ADD of the pod has got an address that is pinned to the pod's name.
-func (a *Agent) hasKeptAddress(pod *selection.Pod) bool {
-	name := lease.Identity{Namespace: pod.Object.Namespace, Pod: pod.Identity.Name}
-	return slices.ContainsFunc(a.lessee.OfPod(pod.UID), func(e lease.Entry) bool {
-		return e.Sticky && e.State == lease.Assigned && !e.Prepared() && e.Identity().Same(name)
-	})
+// identityByKeptAddress returns the identity to which an ADD of the pod has had an address pinned, or else the one
+// that the pod's object shows.
+func (a *Agent) identityByKeptAddress(pod *selection.Pod) identity.Identity {
+	id := pod.Identity
+	for _, e := range a.lessee.OfPod(pod.UID) {
+		if !e.Sticky || e.State != lease.Assigned || e.Prepared() || e.Namespace != pod.Object.Namespace {
+			continue
+		}
+		if e.Kind != id.Kind {
+			id.EndsWith = e.EndsWith
+		}
+		id.Name, id.Kind, id.Pod, id.Sticky = e.Pod, e.Kind, e.Bearer, true
+		break
+	}
+	return id
 }

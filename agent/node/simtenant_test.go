@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -307,4 +308,27 @@ func ownersOf(pod *corev1.Pod) (text string) {
 		text += o.APIVersion + " " + o.Kind + " " + o.Name + ";"
 	}
 	return text
+}
+
+// The pod's labels and owners change between the ADDs of its two interfaces.
+func TestScenarioOfPodThatChangesItsOwner(t *testing.T) {
+	after := func(change func(*corev1.Pod)) simScenario {
+		return simScenario{plays: simFeatures{tenant: true}, script: func(h *sim) {
+			p := &simPod{namespace: simTenant, name: "evil-1", v4: true, feigned: true}
+			p.attach(simTemplate{simFirst: simNet(), "net1": simStorage()})
+			h.create(p)
+			h.bind(p, h.nodes[0])
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.update(p, change)
+			h.agents()
+			h.serve()
+			h.expect(len(p.addresses()) == 2 && len(h.pinsOf(simTenant, "fake")) == 2, "both addresses are pinned to the first machine")
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"AddressesStayWithAMachineThatIsNoOwnerAnyMore": after(func(pod *corev1.Pod) { pod.OwnerReferences = nil }),
+		"AddressesStayWithTheFirstOfTwoMachines":        after(func(pod *corev1.Pod) { asLauncher(pod, "other", false) }),
+	})
 }
