@@ -285,6 +285,37 @@ func TestScenarioOfMachineWithoutItsExportedAddress(t *testing.T) {
 	})
 }
 
+// The endpoint of a stopped machine is deleted while no controller runs, and its node loses the journal.
+func TestScenarioOfMachineThatOnlyAPinKnows(t *testing.T) {
+	startsWith := func(networks simTemplate) simScenario {
+		return simScenario{plays: simFeatures{machines: true}, script: func(h *sim) {
+			m, addr := h.machine("vm0"), h.addressIn(simStorage())
+			m.template = simTemplate{"net1": simStorage()}
+			h.export(simNamespace, m.name, identity.KindMachine, "net1", simStorage(), addr)
+			h.round()
+			h.startMachine(m)
+			p := h.livePods(m)[0]
+			h.runOn("a", p)
+			h.crashController(h.controllers[0])
+			h.deletePod(p)
+			h.api.Remove("spiderendpoints", p.endpoint())
+			h.loseJournal(p.node)
+			h.agents()
+			h.startController(h.controllers[0])
+			m.template = networks
+			h.startMachine(m)
+			p = h.livePods(m)[0]
+			h.runOn("c", p)
+			h.settle()
+			h.expect(len(h.pinsOf(simNamespace, m.name)) == len(networks) && p.uses(addr) == (len(networks) > 0), "the address stays as long as its network")
+		}}
+	}
+	playScenarios(t, map[string]simScenario{
+		"ItKeepsItsAddress":             startsWith(simTemplate{"net1": simStorage()}),
+		"ItGivesItUpWithoutThatNetwork": startsWith(simTemplate{}),
+	})
+}
+
 // The collector looks at the endpoint of a running machine while one of its two blocks is deleted.
 func TestScenarioOfMachineWithADeletedBlock(t *testing.T) {
 	and := func(also func(h *sim, p *simPod)) simScenario {

@@ -284,7 +284,7 @@ func (w *Writer) entriesOfRetainedAddresses(namespace, name string) []lease.Entr
 // pools. Of two pins for one interface and IP version, nothing tells which is the newer one.
 func (w *Writer) entriesKnownOnlyByPins(namespace, name string) (entries []lease.Entry) {
 	for _, e := range w.journalEntriesByName(namespace, name) {
-		if e.State != lease.Retained || e.BelongsToVirtualMachine() {
+		if e.State != lease.Retained {
 			continue
 		}
 		if e.Detail = w.DetailOf(e.Addr); e.PoolKnown() {
