@@ -179,3 +179,20 @@ func TestIdentityGetsItsChosenAddressThatIsPinnedToItWithoutAnEndpoint(t *testin
 		}
 	})
 }
+
+// A restore of etcd undoes the lease of an address that a failed ADD had begun to pin.
+func TestUnfinishedPinWithoutALeaseKeepsNoPodFromItsChosenAddress(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.0-10.0.0.15")
+		web := w.member("web-0", a)
+		w.fault = always("PutEndpoint", leasetest.Refused)
+		_, err := a.Acquire(w.Context(), web.choosing("c1", p, "10.0.0.7"))
+		w.wantErr(err, lease.ErrRefused)
+		w.fault = nil
+		a.loseBlock(addr("10.0.0.7"), func(*lease.Block) {})
+		a.wantState(addr("10.0.0.7"), lease.Placing)
+		a.tidy()
+		a.choose(web, "c2", p, "10.0.0.7")
+	})
+}

@@ -162,6 +162,7 @@ func (l *Lessee) retainedEntry(addr netip.Addr, id Identity) Entry {
 //   - a Retained address has no lease or pin, or its pool is not known;
 //   - the interface has another pinned address instead;
 //   - the pinning of a new address was abandoned, and not continued for unfinishedPinGracePeriod;
+//   - such a pinning cannot be continued, because the lease is gone;
 //   - an address was pinned ahead of an ADD that will not come.
 //
 // The caller holds l.mu.
@@ -174,7 +175,7 @@ func (l *Lessee) needsReconciling(e *Entry) bool {
 	}
 	if e.State == Placing {
 		if !e.GivenUp() {
-			return false
+			return !l.isLeasedToThisNode(e.Addr)
 		}
 		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > unfinishedPinGracePeriod
 	}
