@@ -143,6 +143,7 @@ type cniAddProgress struct {
 	mayLackGroupNetworks bool
 	// allNICsHaveAsked is set once a sandbox has one of the pod's NICs, because DRANET asks for all of them before the
 	// sandbox is made. The pod's status may be from before a reboot, so it stands in only if sandboxes cannot be searched.
+	// If a claim has lost a request and no sandbox shows another NIC, as with DPDK, that request's address stays pinned.
 	allNICsHaveAsked bool
 }
 
