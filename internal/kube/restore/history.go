@@ -264,8 +264,7 @@ func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects 
 
 // storeRestoreCheckResult stores the result of a check for a restore of etcd. l is the leader election's
 // Lease from a quorum read, or nil if it does not exist. disconnects is the number of closed connections
-// before that read. If l announces a new restore, the agent must restart to discard what it has read. The
-// first check is an exception, because the agent has read nothing before it.
+// before that read.
 func (h *History) storeRestoreCheckResult(l *coordinationv1.Lease, disconnects int) {
 	now, uid := RecordFromLease(l), types.UID("")
 	if l != nil {
@@ -277,8 +276,7 @@ func (h *History) storeRestoreCheckResult(l *coordinationv1.Lease, disconnects i
 	case uid != h.memory.Lease && now.RestoreID == "":
 		h.memory = State{Seen: now, Unannounced: h.memory.Unannounced}
 	case now.RestoreID != seen.RestoreID:
-		h.memory.Seen, h.restored = now, h.checkedDisconnects > 0
-		h.wakeRestoreCheckLoop()
+		h.acceptAnnouncement(now, uid)
 	case now.continuesWithoutRestore(seen):
 		h.memory.Seen = now
 	}
@@ -288,7 +286,8 @@ func (h *History) storeRestoreCheckResult(l *coordinationv1.Lease, disconnects i
 }
 
 // ObserveLease takes the leader election's Lease from a watch event or a write, and remembers its latest renewal.
-// If the Lease announces a new restore of etcd, Observe schedules a check instead.
+// An announcement of a new restore of etcd counts at once: before a check could confirm it, a second restore may have
+// undone it.
 func (h *History) ObserveLease(l *coordinationv1.Lease) {
 	now := RecordFromLease(l)
 	h.mu.Lock()
@@ -296,11 +295,17 @@ func (h *History) ObserveLease(l *coordinationv1.Lease) {
 	case l != nil && now.continuesWithoutRestore(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
 	case now.Restores > h.memory.Seen.Restores: // Another agent has detected a restore.
-		h.disconnects++
-		h.wakeRestoreCheckLoop()
+		h.acceptAnnouncement(now, l.UID)
 	}
 	h.mu.Unlock()
 	h.saveStateBestEffort()
+}
+
+// acceptAnnouncement remembers a record that announces a new restore of etcd. The agent must restart to discard what
+// it has read, unless its first check is still to come: it reads nothing before that. The caller holds h.mu.
+func (h *History) acceptAnnouncement(r Record, uid types.UID) {
+	h.memory.Lease, h.memory.Seen, h.restored = uid, r, h.checkedDisconnects > 0
+	h.wakeRestoreCheckLoop()
 }
 
 // saveStateBestEffort saves the [State] to disk and ignores errors. A failed save is tolerable: the next agent
@@ -357,10 +362,13 @@ func (h *History) PendingJournalReplay() (assignDelay time.Duration, pending boo
 	return JournalReplayWait, true
 }
 
-// MarkJournalReplayed records that the node has replayed its journal after the latest restore of etcd.
+// MarkJournalReplayed records that the node has replayed its journal after the latest restore of etcd. It records
+// nothing if another restore was detected meanwhile.
 func (h *History) MarkJournalReplayed() error {
 	h.mu.Lock()
-	h.memory.ReplayedID, h.memory.Unannounced = h.memory.Seen.RestoreID, false
+	if !h.restored {
+		h.memory.ReplayedID, h.memory.Unannounced = h.memory.Seen.RestoreID, false
+	}
 	h.mu.Unlock()
 	return h.saveState()
 }

@@ -18,6 +18,12 @@ func (r Record) after(renewals int, by string) Record {
 	return r
 }
 
+func leaseWith(r Record, uid types.UID) *coordinationv1.Lease {
+	l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
+	r.writeToAnnotation(l)
+	return l
+}
+
 func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 	old := Record{}.after(30, "a")
 	seen := old.after(5, "b")
@@ -64,20 +70,15 @@ func TestRecordSurvivesTheLease(t *testing.T) {
 func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history")
 	h := OpenHistory(path)
-	lease := func(r Record, uid types.UID) *coordinationv1.Lease {
-		l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
-		r.writeToAnnotation(l)
-		return l
-	}
 	if _, pending := h.PendingJournalReplay(); pending {
 		t.Error("without a restore there is nothing to restate")
 	}
 	restored := Record{}.after(9, "a").withRestore(Record{}, "second")
-	h.storeRestoreCheckResult(lease(restored, "first"), 1)
+	h.storeRestoreCheckResult(leaseWith(restored, "first"), 1)
 	if hold, pending := OpenHistory(path).PendingJournalReplay(); !pending || hold != JournalReplayWait {
 		t.Errorf("an agent that starts during a restore waits %s, pending %t", hold, pending)
 	}
-	h.storeRestoreCheckResult(lease(restored.after(leaseRenewalsProvingReplayDone, "b"), "first"), 1)
+	h.storeRestoreCheckResult(leaseWith(restored.after(leaseRenewalsProvingReplayDone, "b"), "first"), 1)
 	if hold, pending := h.PendingJournalReplay(); !pending || hold != 0 {
 		t.Errorf("an agent that comes late waits %s, pending %t", hold, pending)
 	}
@@ -88,7 +89,7 @@ func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 		t.Error("the next agent of the node restates the leases again")
 	}
 	h = OpenHistory(path)
-	h.storeRestoreCheckResult(lease(Record{}.after(1, "c"), "second"), 1)
+	h.storeRestoreCheckResult(leaseWith(Record{}.after(1, "c"), "second"), 1)
 	if _, pending := h.PendingJournalReplay(); pending {
 		t.Error("a new installation is taken for a restore")
 	}
