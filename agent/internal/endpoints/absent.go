@@ -2,7 +2,6 @@ package endpoints
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -28,9 +27,9 @@ func (w *Writer) deleteEndpointOfAbsentPod(ctx context.Context, namespace, name 
 	}
 	at, err := w.Cluster.PodAt(ctx, namespace, name)
 	if err == nil && at.UID == e.PodUID && at.Node != w.Node.Name {
-		err = w.View.DeleteEndpoint(ctx, e)
+		err = w.View.deleteUnlessChanged(ctx, e)
 	}
-	if cluster.IgnoreNotFound(err) != nil && !errors.Is(err, lease.ErrConflict) {
+	if cluster.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("delete the endpoint of a pod that is not on this node: %w", err)
 	}
 	w.View.forget(key)

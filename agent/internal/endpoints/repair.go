@@ -179,16 +179,11 @@ func (w *Writer) deleteEndpointOfFinishedPod(ctx context.Context, pod *corev1.Po
 // garbage collector would need more requests for the same, and remains in charge of an endpoint that is not
 // cached or has changed.
 func (w *Writer) deleteEndpointOfLeavingPod(ctx context.Context, pod *corev1.Pod) error {
-	name := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name}
-	old, known := w.View.get(name)
+	old, known := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name})
 	if !known || old.Sticky || old.PodUID != string(pod.UID) || !w.hasReleasedAddresses(pod, &old) {
 		return nil
 	}
-	err := w.View.DeleteEndpoint(ctx, old)
-	switch {
-	case errors.Is(err, lease.ErrConflict), errors.Is(err, lease.ErrNotFound):
-		w.View.forget(name)
-	case err != nil:
+	if err := w.View.deleteUnlessChanged(ctx, old); err != nil {
 		return fmt.Errorf("delete the endpoint of a pod that is being deleted: %w", err)
 	}
 	return nil

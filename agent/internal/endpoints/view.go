@@ -94,6 +94,16 @@ func (v *CachingClient) DeleteEndpoint(ctx context.Context, e lease.Endpoint) er
 	return err
 }
 
+// deleteUnlessChanged deletes an endpoint as it is cached. If it has changed or is gone, only the cached copy is dropped.
+func (v *CachingClient) deleteUnlessChanged(ctx context.Context, cached lease.Endpoint) error {
+	err := v.DeleteEndpoint(ctx, cached)
+	if errors.Is(err, lease.ErrConflict) || errors.Is(err, lease.ErrNotFound) {
+		v.forget(nameOf(&cached))
+		return nil
+	}
+	return err
+}
+
 // store caches an endpoint, unless a later version is cached.
 func (v *CachingClient) store(e lease.Endpoint) {
 	v.mu.Lock()
