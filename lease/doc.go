@@ -572,7 +572,7 @@
 //   - The address of a former network stays until the next pod runs, if a node without the container node-network
 //     loses its journal while the pod starts, or if the snapshot was taken while the pod started.
 //   - If an endpoint is deleted, its address stays pinned until its pod ends if the node then loses its journal, or if
-//     the endpoint was exported for an operator's pod that has no address of Holdfast.
+//     the pod is an operator's and has no address of Holdfast. The endpoint may have been exported, or an earlier owner's.
 //   - If the annotations of several pods name an address that the survey has found for a starting pod, none of them
 //     gets it until that pod runs or is deleted, although an endpoint may list it.
 //   - While a pod waits for an address on one interface, those of its other interfaces are kept for it for 30 s.

@@ -137,12 +137,12 @@ func (h *sim) giveUpAwaited() {
 	}
 }
 
-// isGivenUpForOperatorsPod reports whether a pin without an endpoint is left from an export, for an operator's pod that
-// has no address of Holdfast. Only an endpoint would tell the collector which object the pod belongs to.
+// isGivenUpForOperatorsPod reports whether a pin without an endpoint is for an operator's pod that has no address of
+// Holdfast. Only an endpoint would tell the collector which object the pod belongs to.
 func (h *sim) isGivenUpForOperatorsPod(pin lease.Pin) bool {
 	p := h.pods[pin.Identity.Pod]
 	s, _ := h.setOf(pin.Identity.Pod)
-	return h.plays.exports && p != nil && s != nil && s.operator && (p.set == s || p.optedOut) && len(p.interfaces) == 0
+	return p != nil && s != nil && s.operator && (p.set == s || p.optedOut) && len(p.interfaces) == 0
 }
 
 // checkAwaited fails if an awaited address that no node leases has lost its pin while its endpoint stayed.
