@@ -159,6 +159,26 @@ func TestScenarioOfRetention(t *testing.T) {
 			h.settle()
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
 		}},
+		"PinOfAnEarlierOwnerEndsWithAPodThatHasNoAddress": {before: func(h *sim) { h.sets[0].operator = true }, script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			h.stopController(h.controllers[0]) // It would see the endpoint go, and release the address.
+			h.pause(simControllerDelay)
+			h.removePod(p)
+			h.deleteSet(p.set)
+			h.collectOperators()
+			p.set.template = simTemplate{}
+			h.scale(p.set, 0, 1)
+			h.control()
+			p = h.pods[p.name]
+			h.runOn("b", p)
+			h.startController(h.controllers[0])
+			h.pause(6 * time.Minute)
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 1, "nothing proves that the pod does not use the address")
+			h.removePod(p)
+			h.pause(6 * time.Minute)
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+		}},
 		"OrphaningCountsAlthoughAReadFindsTheStatefulSetGoneFirst": {script: func(h *sim) {
 			p := h.createWeb(inNet(false))
 			h.runOn("a", p)
