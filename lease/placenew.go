@@ -271,13 +271,14 @@ func (l *Lessee) replaceEndpointAddresses(r *Request, old *Endpoint, picked []En
 	return l.withAddrsOfOtherInterfaces(r, next, old.Version == ""), len(displaced) > 0
 }
 
-// withAddrsOfOtherInterfaces adds the pinned addresses that the pod has got for other interfaces, and that a list lacks.
-// An endpoint that names the pod without them would give them up. If the endpoint was missing, that also goes for the
-// addresses that this node retains for these interfaces. The caller holds l.mu.
+// withAddrsOfOtherInterfaces puts the pinned addresses that the pod has got for other interfaces into a list, as the
+// journal has them. An endpoint that names the pod would give them up if it lacked them, and would mislead the next pod
+// with an earlier interface or network. If the endpoint was missing, it also gets the addresses that this node retains
+// for these interfaces. The caller holds l.mu.
 func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, wasMissing bool) []EndpointAddress {
-	var missing []Entry
+	var others []Entry
 	for addr, e := range l.entries {
-		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) || (&Endpoint{Addresses: list}).Has(addr) {
+		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) || (&Endpoint{Addresses: list}).Has(addr) && !e.Answered() {
 			continue
 		}
 		pin, _ := l.cachedPin(addr)
@@ -285,20 +286,23 @@ func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, 
 		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.isLeasedToThisNode(addr)
 		isStillKept := wasMissing && isRetained
 		if l.isOnOtherInterface(r, addr) || isStillKept {
-			missing = append(missing, e)
+			others = append(others, e)
 		}
 	}
-	slices.SortFunc(missing, compareByAddr)
-	for _, e := range missing {
+	slices.SortFunc(others, compareByAddr)
+	for _, e := range others {
 		a := EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 		// An interface has one network, and only the addresses of one ADD are known to share it.
-		isInTheWay := func(b EndpointAddress) bool {
-			return a.SamePlace(b) || a.Interface == b.Interface && l.entries[b.Addr].Owner != e.Owner
-		}
-		if slices.ContainsFunc(list, isInTheWay) {
+		isPlaceTaken := slices.ContainsFunc(list, func(b EndpointAddress) bool {
+			return b.Addr != a.Addr && (a.SamePlace(b) || a.Interface == b.Interface && l.entries[b.Addr].Owner != e.Owner)
+		})
+		switch at := slices.IndexFunc(list, func(b EndpointAddress) bool { return b.Addr == a.Addr }); {
+		case at < 0 && isPlaceTaken:
 			list = Park(list, a)
-		} else {
+		case at < 0:
 			list = append(list, a)
+		case !isPlaceTaken:
+			list[at] = a
 		}
 	}
 	return list

@@ -282,7 +282,7 @@ func (h *sim) settleHomes() {
 }
 
 // recordsFormerNetwork reports whether the endpoint has a home in another network than it was last answered in. The ADD of
-// one interface writes the endpoint without the changes of the others.
+// one interface writes the endpoint without the changes of later ones.
 func (h *sim) recordsFormerNetwork(p *simPod, at simPlace, home simHome) bool {
 	was := h.recordOf(p, home.addr)
 	if was.Network == selection.UnnamedNetwork || dranet.IsDRAInterfaceName(at.ifname) {

@@ -67,27 +67,40 @@ func TestScenarioOfUnrecordedNetwork(t *testing.T) {
 	renamed := simNet()
 	renamed.name = "renamed"
 	start := func(h *sim) *simPod {
-		p := h.createWeb(simTemplate{simFirst: renamed})
+		p := h.createWeb(simTemplate{"net1": renamed})
 		h.runOn("b", p)
 		p = h.replaceUnrecorded(p, "a", simTemplate{simFirst: simNet(), "net1": simNet()})
 		e, _ := h.storedEndpoint(simNamespace, p.name)
-		h.expect(e.PodUID == p.uid && h.recordOf(p, p.sandbox.addrs[simFirst][0]).Network == renamed.name, "the endpoint has the pod and the old name")
+		h.expect(e.PodUID == p.uid && h.recordOf(p, p.sandbox.addrs["net1"][0]).Network == renamed.name, "the endpoint has the pod and the old name")
 		return p
 	}
+	recordedByLaterAdd := func(before simTemplate) simScenario {
+		return simScenario{script: func(h *sim) {
+			p := h.createWeb(before)
+			h.runOn("a", p)
+			had := p.addresses()[0]
+			p = h.replaceUnrecorded(p, "a", simTemplate{simFirst: simNet(), "data": simNet()})
+			e, _ := h.storedEndpoint(simNamespace, p.name)
+			h.expect(isExactly(&e, p), "the endpoint has each address on the pod's interface")
+			h.expect(h.replaceUnrecorded(p, "c", simTemplate{simFirst: simNet()}).uses(had), "the next pod keeps %s", had)
+		}}
+	}
 	playScenarios(t, map[string]simScenario{
+		"LaterAddRecordsTheNewNameOfANetwork":      recordedByLaterAdd(simTemplate{simFirst: renamed}),
+		"LaterAddRecordsTheNewInterfaceOfANetwork": recordedByLaterAdd(simTemplate{"net1": simNet()}),
 		"InterfaceKeepsItsAddressOnceTheNetworkIsRecorded": {script: func(h *sim) {
 			p := start(h)
 			h.allOf(p.node)
 			h.check()
-			h.expect(h.home[simPlace{p.name, simFirst, true}].unrecorded == "", "the judge demands the address again")
-			had := p.sandbox.addrs[simFirst][0]
-			h.expect(h.replaceUnrecorded(p, "c", simTemplate{simFirst: simNet()}).uses(had), "the pod keeps %s", had)
+			h.expect(h.home[simPlace{p.name, "net1", true}].unrecorded == "", "the judge demands the address again")
+			had := p.sandbox.addrs["net1"][0]
+			h.expect(h.replaceUnrecorded(p, "c", simTemplate{"net1": simNet()}).uses(had), "the pod keeps %s", had)
 		}},
 		"SecondChangeBeforeThatGoesByTheOldRecord": {script: func(h *sim) {
 			p := start(h)
 			h.check()
-			inNet := p.sandbox.addrs["net1"][0]
-			h.expect(h.replaceUnrecorded(p, "c", simTemplate{simFirst: simNet()}).uses(inNet), "the pod gets %s, which is recorded in its network", inNet)
+			inNet := p.sandbox.addrs[simFirst][0]
+			h.expect(h.replaceUnrecorded(p, "c", simTemplate{"net1": simNet()}).uses(inNet), "the pod gets %s, which is recorded in its network", inNet)
 		}},
 	})
 }
