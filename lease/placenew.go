@@ -276,21 +276,7 @@ func (l *Lessee) replaceEndpointAddresses(r *Request, old *Endpoint, picked []En
 // with an earlier interface or network. If the endpoint was missing, it also gets the addresses that this node retains
 // for these interfaces. The caller holds l.mu.
 func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, wasMissing bool) []EndpointAddress {
-	var others []Entry
-	for addr, e := range l.entries {
-		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) || (&Endpoint{Addresses: list}).Has(addr) && !e.Answered() {
-			continue
-		}
-		pin, _ := l.cachedPin(addr)
-		awaitsAdd := e.State == Retained || e.Prepared()
-		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.isLeasedToThisNode(addr)
-		isStillKept := wasMissing && isRetained
-		if l.isOnOtherInterface(r, addr) || isStillKept {
-			others = append(others, e)
-		}
-	}
-	slices.SortFunc(others, compareByAddr)
-	for _, e := range others {
+	for _, e := range l.entriesOfOtherInterfaces(r, wasMissing) {
 		a := EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 		// An interface has one network, and only the addresses of one ADD are known to share it.
 		isPlaceTaken := slices.ContainsFunc(list, func(b EndpointAddress) bool {
@@ -301,9 +287,28 @@ func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, 
 			list = Park(list, a)
 		case at < 0:
 			list = append(list, a)
-		case !isPlaceTaken:
+		case e.Answered() && !isPlaceTaken: // Only an answer is newer than the endpoint's record.
 			list[at] = a
 		}
 	}
 	return list
+}
+
+// entriesOfOtherInterfaces returns the identity's entries that its pod has on other interfaces than the request's, sorted
+// by address. withRetained adds those that this node retains for these interfaces. The caller holds l.mu.
+func (l *Lessee) entriesOfOtherInterfaces(r *Request, withRetained bool) []Entry {
+	var others []Entry
+	for addr, e := range l.entries {
+		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) {
+			continue
+		}
+		pin, _ := l.cachedPin(addr)
+		awaitsAdd := e.State == Retained || e.Prepared()
+		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.isLeasedToThisNode(addr)
+		if l.isOnOtherInterface(r, addr) || withRetained && isRetained {
+			others = append(others, e)
+		}
+	}
+	slices.SortFunc(others, compareByAddr)
+	return others
 }
