@@ -51,9 +51,13 @@ func (l simLog) Handle(_ context.Context, r slog.Record) error {
 
 // hearOfRenewal shows the election's Lease to every agent that can hear of it.
 func (h *sim) hearOfRenewal() {
+	l := h.electionLease()
+	if l == nil {
+		return
+	}
 	for _, n := range h.nodes {
 		if a := n.agent; a != nil && a.started && !a.deaf && !a.process.paused && !n.cut() && !h.away.Load() {
-			a.History.ObserveLease(h.electionLease())
+			a.History.ObserveLease(l)
 		}
 	}
 }

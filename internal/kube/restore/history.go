@@ -292,7 +292,7 @@ func (h *History) ObserveLease(l *coordinationv1.Lease) {
 	now := RecordFromLease(l)
 	h.mu.Lock()
 	switch {
-	case l != nil && now.continuesWithoutRestore(h.memory.Seen):
+	case now.continuesWithoutRestore(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
 	case now.Restores > h.memory.Seen.Restores: // Another agent has detected a restore.
 		h.acceptAnnouncement(now, l.UID)
