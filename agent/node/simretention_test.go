@@ -51,18 +51,29 @@ func (h *sim) saying(s *simSet) keep.StatefulSet {
 	return keep.StatefulSetOf(set)
 }
 
+// simNote is what an endpoint says of its retention, as in [identity.EndpointRetentionAnnotations].
+type simNote struct{ after, since string }
+
+// hasExpired reports whether the note is that of an orphan whose week is over.
+func (n simNote) hasExpired() bool {
+	since, err := time.Parse(time.RFC3339, n.since)
+	return n.after == identity.AfterOrphaning && err == nil && time.Since(since) > identity.OrphanRetentionPeriod
+}
+
 // retains reports whether an identity keeps its addresses although no StatefulSet wants it. Without
-// an endpoint, it goes by what the last one said: only a user may have deleted that, see
-// [sim.giveUpRetained].
+// an endpoint, it goes by what the last one said, until that expires: only a user may have deleted it
+// before, see [sim.giveUpRetained].
 func (h *sim) retains(pod string) bool {
 	s, _ := h.setOf(pod)
 	if s == nil {
 		return false
 	}
 	if e := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
-		h.noted[pod] = identity.RetainedAfter(e, e.Status.OwnerControllerType, e.Status.Current.UID)
+		h.noted[pod] = simNote{identity.RetainedAfter(e, e.Status.OwnerControllerType, e.Status.Current.UID), identity.RetentionAnnotationsOf(e).Since}
+	} else if h.noted[pod].hasExpired() {
+		delete(h.noted, pod)
 	}
-	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod])
+	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod].after)
 }
 
 // giveUpRetained is a user who deletes the endpoint of a pod that is neither there nor wanted.
@@ -178,6 +189,26 @@ func TestScenarioOfRetention(t *testing.T) {
 			h.removePod(p)
 			h.pause(6 * time.Minute)
 			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+		}},
+		"StatefulSetThatReturnsAfterAWeekGetsAnotherAddress": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			old := p.addresses()[0]
+			h.orphanPods(p.set)
+			h.round()
+			h.scale(p.set, 0, 1)
+			h.kill(p)
+			h.serve()
+			h.orphanPods(p.set)
+			h.removePod(p)
+			h.settle()
+			h.expect(h.home[simPlace{p.name, simFirst, true}].addr == old, "the judge expects the next pod at this address")
+			h.expect(h.expireOrphans(), "a week passes")
+			h.pause(2 * time.Minute) // The retention ends and the endpoint goes between two checks.
+			h.expect(len(h.pinsOf(simNamespace, p.name)) == 0, "the address is released")
+			h.finishCoolDowns()
+			h.runOn("a", h.createStatic("other", old))
+			h.runOn("b", h.createWeb(inNet(false)))
 		}},
 		"OrphaningCountsAlthoughAReadFindsTheStatefulSetGoneFirst": {script: func(h *sim) {
 			p := h.createWeb(inNet(false))

@@ -149,8 +149,8 @@ type sim struct {
 	linkless map[netip.Addr]string
 	// lastRecords has what an endpoint has said last of each of its addresses.
 	lastRecords map[simRecorded][]byte
-	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.
-	noted map[string]string
+	// noted is the last retention that the endpoint of an identity had, by its name.
+	noted map[string]simNote
 	// retained are the identities that keep their addresses, until they have them again.
 	retained map[string]bool
 	promised map[netip.Addr]simPromise
@@ -208,7 +208,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(),
 		pods:   map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
-		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
+		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]simNote{}, retained: map[string]bool{}, moods: map[string]int{},
 		blocks: map[string]lease.Block{}, every: map[string]*simPod{}, lastRecords: map[simRecorded][]byte{},
 		claimed: map[netip.Addr]simClaim{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
