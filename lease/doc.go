@@ -486,7 +486,7 @@
 //   - The pin of an address that a pod gets although its endpoint lacks it, because the identity has just
 //     given it up or the endpoint was deleted. The collector may remove the pin before the endpoint names the
 //     address again. Journal and lease keep the address for the pod, and [Lessee.Reaffirm] pins it again,
-//     unless the pod ends first.
+//     unless the pod ends first, or a pod on another node asks for that static address first.
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
 //     status, or from an endpoint of an earlier release. It stays on its interface. An address
 //     that was placed ahead lacks the node's link until its endpoint is written again.

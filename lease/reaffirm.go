@@ -29,6 +29,11 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 	return changed, err
 }
 
+// callsForPin reports whether a pod uses the address as its identity's, so that [Lessee.Reaffirm] writes a lost pin again.
+func (e *Entry) callsForPin() bool {
+	return e.State == Assigned && !e.Prepared() && e.Sticky && e.PoolKnown()
+}
+
 // blockMatchesEntry reports whether the cached block has the lease and the pin that a journal entry calls
 // for. The caller holds l.mu.
 func (l *Lessee) blockMatchesEntry(e *Entry) bool {
@@ -37,7 +42,7 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	switch {
 	case !l.isLeasedToThisNode(e.Addr):
 		return false
-	case !e.Sticky || !e.PoolKnown() || pinnedToOther:
+	case !e.callsForPin() || pinnedToOther:
 		return true
 	}
 	return pin.Identity == e.Identity() && !pin.needsRecordOfPod(e.podAsBearer())
@@ -102,7 +107,7 @@ func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, belongsToEntry
 	if !leased && !ownedByOther {
 		b.addToLease(node, singleOffset(Offset(e.Addr)))
 	}
-	if e.Sticky && e.PoolKnown() && b.LeasedTo(node.UID).Has(Offset(e.Addr)) {
+	if e.callsForPin() && b.LeasedTo(node.UID).Has(Offset(e.Addr)) {
 		if pin.yieldsToUse() && lessee.UID == node.UID {
 			_ = b.Drop(e.Addr, pin.Identity) // Drop cannot fail: the block has this pin, which outlives no pod.
 		}

@@ -130,6 +130,28 @@ func TestReaffirmLeavesThePinOfAnotherPodThatMayUseTheAddress(t *testing.T) {
 	}
 }
 
+func TestWaitingPodDoesNotTakeThePlaceOfALostPin(t *testing.T) {
+	for _, isLeased := range []bool{false, true} {
+		history(t, func(w *world) {
+			a := w.node("a")
+			p := pool("p", 0, "10.0.0.1-10.0.0.9")
+			front, web, vm := a.add(w.pod("front", a), p), a.add(w.member("web-0", a), p), a.add(w.launch("vm", "launcher-1", a), p)
+			a.loseBlock(web.addrs[0], func(b *lease.Block) {
+				if isLeased {
+					b.Claim(a.id, 1<<lease.Offset(front.addrs[0])|1<<lease.Offset(web.addrs[0])|1<<lease.Offset(vm.addrs[0]))
+				}
+			})
+			for _, s := range []sandbox{front, web, vm} {
+				a.wantTaken(w.pod("after-"+s.name, a), "c-"+s.name, p, s.addrs[0].String())
+			}
+			a.wantReaffirm(true)
+			w.wantPinnedTo(front.addrs[0], singlePod("after-front"))
+			w.wantPinnedTo(web.addrs[0], web.identity())
+			w.wantPinnedTo(vm.addrs[0], vm.identity())
+		})
+	}
+}
+
 func TestReaffirmTakesNothingFromOthers(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

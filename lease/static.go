@@ -129,7 +129,8 @@ func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, a
 
 // claimStaticAddr leases and reserves a static address. If the address is taken, claimStaticAddr pins it to the
 // waiting pod instead, and fails with a [*TakenError]. That pin stays until the pod has an address of each IP
-// family ([Lessee.removeWaitingPodPin]).
+// family ([Lessee.removeWaitingPodPin]). An address that an identity uses by the journal counts as pinned, even if the
+// block has lost that pin: no repair could tell the pin of a waiting pod from that of a pod which uses the address.
 func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Addr) error {
 	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
@@ -140,7 +141,7 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Add
 	taken := &TakenError{Addr: addr, Entry: entry}
 	got := false
 	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
-		got = b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
+		got = !entry.callsForPin() && b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
 		pin, _ := b.PinAt(addr)
 		taken.Holder = pin.Identity
 		taken.Node, _ = b.LesseeOf(addr)

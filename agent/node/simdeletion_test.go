@@ -166,6 +166,30 @@ func TestScenarioOfDeletions(t *testing.T) {
 	playScenarios(t, scenarios)
 }
 
+// The block is deleted while the agent is down, and the next agent prepares a pod that asks for an address in use.
+func TestScenarioOfDeletedBlock(t *testing.T) {
+	playScenarios(t, map[string]simScenario{
+		"RunningPodKeepsItsAddressFromAPodThatAsksForIt": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			n, kept := p.node, p.addresses()[0]
+			h.crash(n)
+			h.api.Remove("ipblocks", lease.Name(lease.BlockOf(kept)))
+			rival := h.createStatic("rival", kept)
+			h.bind(rival, n)
+			h.boot(n)
+			h.drain()
+			h.beat(n)
+			h.drain()
+			h.lookAfter(rival)
+			h.drain()
+			h.round()
+			h.expect(h.pinAt(kept).Identity.Pod == p.name, "the address is pinned to its pod again")
+			h.removePod(rival)
+		}},
+	})
+}
+
 // takeDeletionBack reports whether the controller has sent an nth write of a pool, which meets the fault.
 func (h *sim) takeDeletionBack(nth int, fault simFault) bool {
 	pool := h.pool("storage").DeepCopy()
