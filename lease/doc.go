@@ -198,6 +198,8 @@
 //	                             deletion of its block
 //	                             the lessee: create and remove the pin of an external host, and of
 //	                             an address of its own interface
+//	                             the fencer: create it for a stateless pod without a sandbox whose
+//	                             endpoint has the address, in the update that ends the lease
 //	                             the surveyor: create it for an address that a pod had before any
 //	                             node leased it or that an IPAMClaim names, remove the pin of a single pod,
 //	                             or replace it by one with better evidence
@@ -525,7 +527,9 @@
 //     keeps an address that no record may show. And the node writes each of its blocks
 //     unchanged before it is trusted again, because an update that ends its lease may be
 //     under way. The fencer reads the block before the Node, so it either sees that the
-//     node is back or fails with a conflict.
+//     node is back or fails with a conflict. An agent that cannot read its replaced Node still answers the next sandbox
+//     of a pod from its journal. The fencer therefore pins the addresses of a pod without a sandbox to that pod. It
+//     cannot if the pod's endpoint was never written.
 //   - That a pinned address is leased to the node of its pod. A take-over that is
 //     under way when its pod goes may land after a later pod of the identity has
 //     confirmed the address on the earlier node. The pin keeps the address from all

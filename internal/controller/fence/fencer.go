@@ -138,7 +138,7 @@ func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Ti
 	}
 	for _, b := range read {
 		had := b.LeasedTo(lessee.UID).Len()
-		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods.used)
+		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods)
 		if err == nil {
 			done.Addresses += had - left
 		}
@@ -198,13 +198,18 @@ func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs
 	return true, nil
 }
 
-// endLease ends the lease that the node with the UID has in a block, except for the addresses in held. It
-// returns how many addresses stay leased. Pins are not changed.
-func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, held addressesUsedByPods) (left int, err error) {
-	ended := b.Fence(uid, held.inBlock(&b))
+// endLease ends the lease that the node with the UID has in a block, except for the addresses that pods use. The
+// same update pins those of pods without a sandbox. It returns how many addresses stay leased.
+func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, pods *goneNodePodAddresses) (left int, err error) {
+	ended := b.Fence(uid, pods.used.inBlock(&b))
 	left = b.LeasedTo(uid).Len()
 	if ended == 0 {
 		return left, nil
+	}
+	for _, r := range pods.pins {
+		if b.Prefix().Contains(r.Addr) && ended.Has(lease.Offset(r.Addr)) {
+			b.Grant(r)
+		}
 	}
 	if _, err := c.PutBlock(ctx, b); err != nil {
 		return left, fmt.Errorf("end a lease in block %s: %w", b.Name(), err)

@@ -288,7 +288,7 @@ func TestFencingEndsOneNodesLeaseAndKeepsPins(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return endLease(t.Context(), c, b, dead.UID, held)
+		return endLease(t.Context(), c, b, dead.UID, &goneNodePodAddresses{used: held})
 	}
 	if left, err := end(held); left != 1 || err != nil {
 		t.Errorf("with a pod left: %d addresses stay leased, %v, want 1", left, err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -39,6 +38,8 @@ type goneNodePodAddresses struct {
 	outOfService bool
 
 	used addressesUsedByPods
+	// pins keeps the addresses of pods without a sandbox for these pods, once the lease has ended.
+	pins []lease.PinRequest
 	// unknownErr names a pod whose addresses are unknown, or is nil. That pod may use any address that its
 	// namespace is allowed to use.
 	unknownErr error
@@ -76,29 +77,21 @@ func (b *goneNodePodAddresses) unknownAddressesBlockAllLeases() bool {
 // A pod that does not run uses no address, and may be waiting for the very addresses that are about to be
 // freed. One example is a pod that was created after the node had gone, and that no kubelet has reported
 // during HoldDown. Another is a pod that has lost its sandbox or was rejected, although its status and
-// SpiderEndpoint still list the addresses of its last sandbox.
+// SpiderEndpoint still list the addresses of its last sandbox. Such a pod gets pins in place of the lease.
 func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) error {
 	if !cluster.MayHaveAddresses(pod) || hasOnlyFinalizersLeft(pod) {
 		return nil
 	}
-	endpoint := sync.OnceValues(func() (lease.Endpoint, error) { return b.endpointOf(ctx, pod) })
-	if len(pod.Spec.ResourceClaims) > 0 {
-		e, err := endpoint()
-		if err != nil {
-			return err
-		}
-		b.addDRANETAddresses(&e)
-	}
-	if since, lost := cluster.NeedsNewSandbox(pod); lost && isConfirmedByReplacementNode(b.successor, since) {
-		return nil
-	}
-	statusIsCurrent := isConfirmedByReplacementNode(b.successor, bindTime(pod)) || pod.CreationTimestamp.After(b.goneSince)
-	if !cluster.HadSandbox(pod) && statusIsCurrent {
-		return nil
-	}
-	e, err := endpoint()
+	e, err := b.endpointOf(ctx, pod)
 	if err != nil {
 		return err
+	}
+	if len(pod.Spec.ResourceClaims) > 0 {
+		b.addDRANETAddresses(&e)
+	}
+	if b.hasNoSandbox(pod) {
+		b.requestPins(pod, &e)
+		return nil
 	}
 	interfaces, others := b.addEndpointAndStatusAddresses(pod, &e)
 	mayHaveSandbox := cluster.HadSandbox(pod) || !b.outOfService
@@ -115,6 +108,27 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 		}
 	}
 	return nil
+}
+
+// hasNoSandbox reports whether a pod's status says that it has no sandbox, and is recent enough to be believed.
+func (b *goneNodePodAddresses) hasNoSandbox(pod *corev1.Pod) bool {
+	if since, lost := cluster.NeedsNewSandbox(pod); lost && isConfirmedByReplacementNode(b.successor, since) {
+		return true
+	}
+	statusIsCurrent := isConfirmedByReplacementNode(b.successor, bindTime(pod)) || pod.CreationTimestamp.After(b.goneSince)
+	return !cluster.HadSandbox(pod) && statusIsCurrent
+}
+
+// requestPins keeps the addresses in the endpoint of a stateless pod from other pods. An agent that cannot read its
+// Node answers the pod's next sandbox with them. The agent of a newer Node can take them over for the pod.
+func (b *goneNodePodAddresses) requestPins(pod *corev1.Pod, e *lease.Endpoint) {
+	if e.Sticky {
+		return
+	}
+	for _, a := range e.Addresses {
+		h := lease.Holder{Kind: lease.HolderPod, Namespace: pod.Namespace, Name: pod.Name, Interface: a.Interface}
+		b.pins = append(b.pins, lease.PinRequest{Addr: a.Addr, Holder: h, Rank: lease.RankUsed, PodUID: e.PodUID})
+	}
 }
 
 // hasOnlyFinalizersLeft reports whether a deleted pod remains only because of finalizers. Either its kubelet
