@@ -616,6 +616,28 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 	}
 }
 
+// The first interface is another IPAM's, and a restore of etcd has removed the annotation of Multus.
+func TestStatusAndEndpointTogetherShowAllAddressesOfAPod(t *testing.T) {
+	c := leasetest.NewCluster(nil)
+	e := lease.Endpoint{Namespace: "default", Pod: "a", PodUID: "a", Addresses: []lease.EndpointAddress{{Interface: "net1", Addr: netip.MustParseAddr("10.6.168.101")}}}
+	if _, err := c.PutEndpoint(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	for networks, wantKnown := range map[string]bool{"lan": true, "lan,storage": false} {
+		pod := &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}},
+			Status:     corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.244.0.7"}}},
+		}
+		pods := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Now(), nil)
+		if err := pods.addPod(t.Context(), pod); err != nil {
+			t.Fatal(err)
+		}
+		if known := pods.unknownErr == nil; known != wantKnown {
+			t.Errorf("with the networks %s its addresses are known: %v, want %v", networks, known, wantKnown)
+		}
+	}
+}
+
 func TestAddressThatIsPinnedToItsSinglePodNeedsNoLease(t *testing.T) {
 	gone, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.6.168.101")
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "db-0"}, Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: addr.String()}}}}

@@ -193,14 +193,17 @@ func isConfirmedByReplacementNode(successor *corev1.Node, since metav1.Time) boo
 
 // addEndpointAndStatusAddresses adds the addresses in the pod's SpiderEndpoint and status to used. unverified
 // lists the addresses that appear only in Multus' network-status annotation, which a tenant can write
-// (multi-network specification 1.3, section 5). interfaces is the highest number of interfaces that the
-// endpoint, the status or the annotation lists.
+// (multi-network specification 1.3, section 5). interfaces counts those of the endpoint together with the
+// first one, which the status has, or those of the annotation if it lists more.
 //
 // An address that is pinned to this single pod needs no lease, because the pin lasts while the pod has it. After a
 // restore of etcd, a newer Node of the same name may wait for that lease.
 func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint) (interfaces int, unverified []netip.Addr) {
 	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}, Endpoints: []*holder.Endpoint{holder.EndpointFromRecord(*e)}}
 	names := map[string]bool{}
+	if len(pod.Status.PodIPs) > 0 {
+		names[cluster.FirstInterface] = true
+	}
 	for _, a := range e.Addresses {
 		if !dranet.IsDRAInterfaceName(a.Interface) {
 			names[a.Interface] = true
@@ -218,8 +221,7 @@ func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e 
 			b.used[addr] = evidence.Holder.Identity()
 		}
 	}
-	interfaces = max(len(names), min(len(records.Pods[0].Addresses), 1))
-	return max(interfaces, len(cluster.NetworkStatus(pod))), unverified
+	return max(len(names), len(cluster.NetworkStatus(pod))), unverified
 }
 
 // allInterfacesKnown reports whether knownCount, the number of interfaces whose addresses were found, covers all
