@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -41,36 +42,74 @@ func (c *PoolChoiceInputs) MarkRenumberedAddresses(interfaces []InterfacePoolCho
 	}
 }
 
-// AddCurrentAddress records an address that the interface has. The argument outlivesPod is set if the pod
-// keeps its addresses across restarts, because it belongs to a StatefulSet or a virtual machine.
-func (a *InterfacePoolChoice) AddCurrentAddress(addr netip.Addr, pool string, outlivesPod bool) {
-	a.Has = append(a.Has, ExplainedAddress{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, outlivesPod)})
+// AddCurrentAddress records an address that the interface has. If the address lets the pod start without a usable
+// pool, the field Error moves to NoNewAddress.
+func (a *InterfacePoolChoice) AddCurrentAddress(c CurrentAddress) {
+	a.Has = append(a.Has, ExplainedAddress{Address: c.Addr, Pool: c.Pool, Because: a.explainAddress(c.Addr, c.Pool, c.Kept != nil)})
+	if a.Error != "" && c.Kept != nil && a.resumesWith(*c.Kept) {
+		a.Error, a.NoNewAddress = "", a.Error
+	}
 }
 
-// AddKeptAddress records what becomes of an address that is kept for a pod which has not started yet.
-func (a *InterfacePoolChoice) AddKeptAddress(k selection.KeptAddress) {
-	v := a.judgeKeptAddress(k)
-	hasVersion := slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address.Is4() == k.Addr.Is4() })
-	switch {
-	case v.Blocks != nil:
-		a.Error = v.Blocks.Error()
-	case v.Match != lease.NoMatch && !hasVersion:
-		a.AddCurrentAddress(k.Addr, k.Pool, true)
-	case v.Loss != "":
-		a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: v.Loss})
+// resumesWith reports whether an agent starts the pod with a kept address, although it can select no pool. That
+// fails if the address does not work on the node, or if the interface lacks a static address on which it insists.
+func (a *InterfacePoolChoice) resumesWith(k selection.KeptAddress) bool {
+	if a.input == nil {
+		return false
+	}
+	if a.input.Pod.Spec.NodeName == "" {
+		k.Standing |= selection.Moved
+	}
+	static, _ := a.input.Choices()
+	lacks := func(s selection.StaticAddress) bool { return !a.has(s.Addr) }
+	insists := selection.OverrideKeptAddresses(a.input.Decoded, static) && slices.ContainsFunc(static, lacks)
+	return !insists && a.judgeOnNode(k, a.input.Node).Match != lease.NoMatch
+}
+
+func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
+	return slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address == addr })
+}
+
+// AddKeptAddresses records what becomes of the addresses that are kept for a pod which has not started yet. An
+// address that the pod requires and cannot have stops the pod, unless another one of its IP version is kept too.
+func (a *InterfacePoolChoice) AddKeptAddresses(kept []selection.KeptAddress) {
+	hasVersion := map[int64]bool{}
+	blocks := map[int64]error{}
+	for _, k := range kept {
+		switch v, version := a.judgeKeptAddress(k), ipVersionOf(k.Addr); {
+		case v.Blocks != nil:
+			blocks[version] = v.Blocks
+		case v.Match != lease.NoMatch && !hasVersion[version]:
+			hasVersion[version] = true
+			a.AddCurrentAddress(CurrentAddress{Addr: k.Addr, Pool: k.Pool, Kept: &k})
+		case v.Loss != "":
+			a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: v.Loss})
+		}
+	}
+	for _, version := range []int64{4, 6} {
+		if err := blocks[version]; err != nil && !hasVersion[version] {
+			a.Error, a.NoNewAddress, a.Has = err.Error(), "", nil
+			return
+		}
 	}
 }
 
 // judgeKeptAddress returns the agent's verdict on a kept address. For a pod without a node, no rule about nodes applies.
 func (a *InterfacePoolChoice) judgeKeptAddress(k selection.KeptAddress) selection.Verdict {
+	if a.input == nil || a.input.Pod.Spec.NodeName == "" {
+		return a.judgeOnNode(k, nil)
+	}
+	return a.judgeOnNode(k, a.input.Node)
+}
+
+// judgeOnNode returns the verdict of the agent on a node, which may be nil.
+func (a *InterfacePoolChoice) judgeOnNode(k selection.KeptAddress, node *corev1.Node) selection.Verdict {
 	if a.input == nil || a.Foreign {
 		return selection.Verdict{}
 	}
 	in := *a.input
 	selected, _ := selection.Select(in) // An interface without pools keeps its addresses.
-	if in.Pod.Spec.NodeName == "" {
-		in.Node = nil
-	}
+	in.Node = node
 	if in.Config.Name = cmp.Or(in.Config.Name, in.Networks()[a.Name]); in.Config.Name == "" && k.Interface != a.Name {
 		return selection.Verdict{} // Nothing shows that the address has followed its network.
 	}

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -85,13 +86,15 @@ func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClai
 		if p.inputs.needsNoPool(row, pod) {
 			row.Error = ""
 		}
+		var kept []selection.KeptAddress
 		for _, a := range w.Existing[pod.Name] {
 			if a.Kept != nil && !w.isRunningPod() {
-				row.AddKeptAddress(*a.Kept)
+				kept = append(kept, *a.Kept)
 			} else if p.keepsAddress(row, a) {
-				row.AddCurrentAddress(a.Addr, a.Pool, a.Kept != nil)
+				row.AddCurrentAddress(a)
 			}
 		}
+		row.AddKeptAddresses(kept)
 		rows = append(rows, row)
 	}
 	p.rows = append(p.rows, rows...)
@@ -240,12 +243,11 @@ func judgeStaticAddress(addr netip.Addr, rows []*plannedInterface, obstacle Obst
 		if !w.HasNamedPods() {
 			isOwn = ofWorkload
 		}
-		hasIt := slices.ContainsFunc(row.Has, func(a ExplainedAddress) bool { return a.Address == addr })
 		isHolder := isOwn && obstacle.Namespace == w.Namespace
 		switch {
 		case row.pods > 1 && !w.HasNamedPods():
 			row.fail("all %d pods of %s ask for %s, and only one can have it: name a pool instead", row.pods, w, addr)
-		case hasIt, isHolder:
+		case row.has(addr), isHolder:
 		case obstacle.Text != "":
 			row.fail("%s is %s: choose another address, or wait until it is free", addr, obstacle.Text)
 		case second >= 0:

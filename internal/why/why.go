@@ -71,6 +71,8 @@ type InterfacePoolChoice struct {
 	Automatic []AutomaticPool `json:"automatic,omitempty"`
 	// Error says why the interface gets no address.
 	Error string `json:"error,omitempty"`
+	// NoNewAddress says why the interface can start only with the addresses that are kept for it.
+	NoNewAddress string `json:"noNewAddress,omitempty"`
 	// Foreign is set if another IPAM serves the interface.
 	Foreign bool `json:"foreign,omitempty"`
 	// Asks are the static addresses that the pod names for the interface.

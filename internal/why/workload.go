@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Workload is a pod, or an object that makes pods, from a file that has not been applied yet.
@@ -38,6 +39,15 @@ type CurrentAddress struct {
 	Addr            netip.Addr
 	// Kept is nil for an address that ends with its pod.
 	Kept *selection.KeptAddress
+}
+
+// CurrentAddressOf returns an address of an endpoint, which is from the named pool.
+func CurrentAddressOf(e *lease.Endpoint, a lease.EndpointAddress, pool string) CurrentAddress {
+	current := CurrentAddress{Interface: a.Interface, Pool: pool, Addr: a.Addr}
+	if e.Sticky {
+		current.Kept = new(selection.KeptInEndpoint(e, a, ""))
+	}
+	return current
 }
 
 // String returns the workload's kind and name.

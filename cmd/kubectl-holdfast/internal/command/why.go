@@ -95,7 +95,7 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	}
 	hasEnded := kubecluster.HasTerminalPhase(pod)
 	for i := range answers {
-		if a := &answers[i]; hasEnded && !a.Foreign {
+		if a := &answers[i]; hasEnded && !a.Foreign && len(a.Has) == 0 {
 			a.Pools, a.Automatic, a.Error = nil, nil, fmt.Sprintf("the pod has ended (%s), and needs no address", pod.Status.Phase)
 		}
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -27,6 +28,9 @@ type explanation struct {
 func getsNoAddress(a why.InterfacePoolChoice) bool {
 	return a.Error != "" && !a.Foreign && len(a.Has) == 0
 }
+
+// faultOf says why an interface gets no address, or no other one than it keeps.
+func faultOf(a *why.InterfacePoolChoice) string { return cmp.Or(a.Error, a.NoNewAddress) }
 
 // fails reports whether a pod does not start.
 func (e *explanation) fails() bool {
@@ -108,7 +112,7 @@ func (e *explanation) printInterface(out io.Writer, i *why.InterfacePoolChoice) 
 		}
 	}
 	for _, p := range i.Automatic {
-		if p.Name != "" || i.Error == "" {
+		if p.Name != "" || faultOf(i) == "" {
 			printWrapped(out, "  ", 4, describeAutomaticPool(i, &p))
 		}
 	}
@@ -144,6 +148,8 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 		sentences = append(sentences, fmt.Sprintf("Its next start fails%s: %s", place, i.Error))
 	case i.Error != "":
 		sentences = append(sentences, fmt.Sprintf("%s gets no address%s: %s", pod, place, i.Error))
+	case i.NoNewAddress != "":
+		sentences = append(sentences, fmt.Sprintf("It starts again with what it keeps, but a new pod gets no address%s: %s", place, i.NoNewAddress))
 	case len(i.Has) > 0:
 	case len(i.Asks) > 0:
 		sentences = append(sentences, fmt.Sprintf("%s can get %s%s", pod, strings.Trim(fmt.Sprint(i.Asks), "[]"), place))
@@ -178,6 +184,8 @@ func (e *explanation) table() commandOutput {
 		}
 		if i.Error != "" {
 			line("-", "<none>", "-", i.Error)
+		} else if i.NoNewAddress != "" {
+			line("-", "<none>", "-", "a new pod gets no address: "+i.NoNewAddress)
 		}
 		for _, lost := range i.Loses {
 			line("-", orNone(lost.Pool), "-", fmt.Sprintf("loses %s: %s", lost.Address, lost.Because))
@@ -200,7 +208,7 @@ func (e *explanation) table() commandOutput {
 			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), text)
 		}
 		for _, p := range i.Automatic {
-			if p.Name != "" || i.Error == "" {
+			if p.Name != "" || faultOf(&i) == "" {
 				line("-", orNone(p.Name), "-", describeAutomaticPool(&i, &p))
 			}
 		}
@@ -222,7 +230,7 @@ func describeUsablePool(p *why.CandidatePool, exhausted bool) string {
 // describeAutomaticPool says where an automatic pool comes from.
 func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) string {
 	text := fmt.Sprintf("%s has %s from SpiderSubnet %s", p.Application, subnetview.FormatRanges(p.Ranges), p.Subnet)
-	if p.Shortage != "" && !strings.Contains(i.Error, p.Shortage) {
+	if p.Shortage != "" && !strings.Contains(faultOf(i), p.Shortage) {
 		text += "; " + p.Shortage
 	}
 	return text

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -94,11 +93,7 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 		for _, a := range e.Addresses {
 			inUse := e.Sticky || isRunning[e.PodUID]
 			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil && inUse {
-				current := why.CurrentAddress{Interface: a.Interface, Pool: detail.Pool, Addr: a.Addr}
-				if e.Sticky {
-					current.Kept = new(selection.KeptInEndpoint(&e, a, ""))
-				}
-				n.byPodName[e.Pod] = append(n.byPodName[e.Pod], current)
+				n.byPodName[e.Pod] = append(n.byPodName[e.Pod], why.CurrentAddressOf(&e, a, detail.Pool))
 			}
 		}
 		if identity.IsMachineEndpoint(&e) {

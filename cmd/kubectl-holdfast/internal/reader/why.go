@@ -232,17 +232,18 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 	if err != nil {
 		return err
 	}
-	add := func(a lease.EndpointAddress, pool string, kept bool) {
-		if !kept && cluster.HasTerminalPhase(pod) { // Its status may show an address that another pod has by now.
+	add := func(a why.CurrentAddress) {
+		if a.Kept == nil && cluster.HasTerminalPhase(pod) { // Its status may show an address that another pod has by now.
 			return
 		}
 		for i := range explanations {
 			if explanations[i].Name == a.Interface && explanations[i].Pod == pod.Name {
-				explanations[i].AddCurrentAddress(a.Addr, pool, kept)
+				explanations[i].AddCurrentAddress(a)
 			}
 		}
 	}
 	known := false
+	var kept []selection.KeptAddress
 	for _, e := range l.found.Endpoints {
 		if !e.Sticky && e.PodUID != string(pod.UID) {
 			continue
@@ -253,19 +254,19 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 				if e.PodUID == string(pod.UID) { // The ADD of another interface may have written the endpoint.
 					k.Standing = selection.Moved
 				}
-				for i := range explanations {
-					explanations[i].AddKeptAddress(k)
-				}
-				known = true
+				kept, known = append(kept, k), true
 			} else if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
-				add(a, detail.Pool, e.Sticky)
+				add(why.CurrentAddressOf(&e, a, detail.Pool))
 				known = true
 			}
 		}
 	}
+	for i := range explanations {
+		explanations[i].AddKeptAddresses(kept)
+	}
 	for _, e := range addressesInPodStatus(pod) {
 		if pools := l.found.PoolsContaining(e.Addr); !known && len(pools) > 0 {
-			add(lease.EndpointAddress{Interface: e.Holder.Interface, Addr: e.Addr}, pools[0], false)
+			add(why.CurrentAddress{Interface: e.Holder.Interface, Pool: pools[0], Addr: e.Addr})
 		}
 	}
 	return nil
