@@ -252,8 +252,8 @@ func TestWaitersShareOneWriteOfTheJournal(t *testing.T) {
 				}
 				a.wantOnDisk(sandbox{pod: web, id: web.name, addrs: []netip.Addr{got[0].Addr}})
 			})
+			w.settle() // The first write would otherwise take along each ADD that comes before it begins.
 		}
-		w.settle()
 		if n := len(*writes); n != 1 {
 			w.Errorf("%d writes at once", n)
 		}
