@@ -1,18 +1,16 @@
 package why
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
@@ -46,111 +44,68 @@ func (c *PoolChoiceInputs) MarkRenumberedAddresses(interfaces []InterfacePoolCho
 // pool, the field Error moves to NoNewAddress.
 func (a *InterfacePoolChoice) AddCurrentAddress(c CurrentAddress) {
 	a.Has = append(a.Has, ExplainedAddress{Address: c.Addr, Pool: c.Pool, Because: a.explainAddress(c.Addr, c.Pool, c.Kept != nil)})
-	if a.Error != "" && c.Kept != nil && a.resumesWith(*c.Kept) {
+	if a.Error != "" && c.Kept != nil && a.resumesWith(c) {
 		a.Error, a.NoNewAddress = "", a.Error
 	}
-}
-
-// resumesWith reports whether an agent starts the pod with a kept address, although it can select no pool. That
-// fails if the address does not work on the node, or if the interface lacks a static address on which it insists.
-func (a *InterfacePoolChoice) resumesWith(k selection.KeptAddress) bool {
-	if a.input == nil {
-		return false
-	}
-	if a.input.Pod.Spec.NodeName == "" {
-		k.Standing |= selection.Moved
-	}
-	static, _ := a.input.Choices()
-	lacks := func(s selection.StaticAddress) bool { return !a.has(s.Addr) }
-	insists := selection.OverrideKeptAddresses(a.input.Decoded, static) && slices.ContainsFunc(static, lacks)
-	return !insists && a.judgeOnNode(k, a.input.Node).Match != lease.NoMatch
 }
 
 func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
 	return slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address == addr })
 }
 
-// AddKeptAddresses records what becomes of the addresses that are kept for a pod which has not started yet. An
-// address that the pod requires and cannot have stops the pod, unless another one of its IP version is kept too.
-func (a *InterfacePoolChoice) AddKeptAddresses(kept []selection.KeptAddress) {
-	hasVersion := map[int64]bool{}
-	blocks := map[int64]error{}
-	for _, k := range kept {
-		switch v, version := a.judgeKeptAddress(k), ipVersionOf(k.Addr); {
-		case v.Blocks != nil:
-			blocks[version] = v.Blocks
-		case v.Match != lease.NoMatch && !hasVersion[version]:
-			hasVersion[version] = true
-			a.AddCurrentAddress(CurrentAddress{Addr: k.Addr, Pool: k.Pool, Kept: &k})
-		case v.Loss != "":
-			a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: v.Loss})
-		}
-	}
-	for _, version := range []int64{4, 6} {
-		if err := blocks[version]; err != nil && !hasVersion[version] {
-			a.Error, a.NoNewAddress, a.Has = err.Error(), "", nil
-			return
-		}
-	}
-}
-
-// judgeKeptAddress returns the agent's verdict on a kept address. For a pod without a node, no rule about nodes applies.
-func (a *InterfacePoolChoice) judgeKeptAddress(k selection.KeptAddress) selection.Verdict {
-	if a.input == nil || a.input.Pod.Spec.NodeName == "" {
-		return a.judgeOnNode(k, nil)
-	}
-	return a.judgeOnNode(k, a.input.Node)
-}
-
-// judgeOnNode returns the verdict of the agent on a node, which may be nil.
-func (a *InterfacePoolChoice) judgeOnNode(k selection.KeptAddress, node *corev1.Node) selection.Verdict {
-	if a.input == nil || a.Foreign {
-		return selection.Verdict{}
-	}
-	in := *a.input
-	selected, _ := selection.Select(in) // An interface without pools keeps its addresses.
-	in.Node = node
-	if in.Config.Name = cmp.Or(in.Config.Name, in.Networks()[a.Name]); in.Config.Name == "" && k.Interface != a.Name {
-		return selection.Verdict{} // Nothing shows that the address has followed its network.
-	}
-	v := selection.NewHeir(&in, &selected).Judge(k)
-	static, _ := in.Choices()
-	for _, s := range static {
-		isOther := s.Addr.Is4() == k.Addr.Is4() && s.Addr != k.Addr
-		prevails := v.Loss != "" && v.Blocks == nil
-		prevails = prevails || selection.OverrideKeptAddresses(in.Decoded, static)
-		if isOther && prevails && v != (selection.Verdict{}) {
-			return selection.Verdict{Loss: fmt.Sprintf("%s asks for %s", s.From, s.Addr)}
-		}
-	}
-	return v
-}
-
-// IsExhausted reports whether the pool's status says that no address is left for another pod.
+// IsExhausted reports whether the pool's status says that no address is left for another pod. A pool that offers
+// no address at all lacks the condition, and an automatic pool grows for its next pod.
 func (p PoolsByName) IsExhausted(name string) bool {
 	pool, ok := p[name]
-	return ok && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
+	if !ok {
+		return false
+	}
+	isZero := func(count *int64) bool { return count != nil && *count == 0 }
+	hasNone := isZero(pool.Status.FreeIPCount) && isZero(pool.Status.HeldIPCount) && !application.IsAutomatic(pool)
+	return hasNone || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
 }
 
 // SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
 // address now. That happens if a static address that it requests is taken, or if all its pools of one IP
 // version are exhausted. The map holders describes who has each taken address. Record the interface's current
-// addresses first: an interface that has an address gets no error.
+// addresses first: they may be all that it needs.
 func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, holders map[netip.Addr]string) {
-	if a.Error != "" || len(a.Has) > 0 {
+	if !a.MayNeedAddresses() {
 		return
 	}
+	needs := func(version int64) bool {
+		return !slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return a.standsInFor(has.Address, version) })
+	}
 	for _, addr := range a.Asks {
-		if holder, taken := holders[addr]; taken {
-			a.Error = fmt.Sprintf("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
+		if holder, taken := holders[addr]; taken && needs(ipVersionOf(addr)) {
+			a.fail("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
 			return
 		}
 	}
+	staysExhausted := func(pool string) bool { return pools.IsExhausted(pool) && !slices.Contains(a.freed, pool) }
 	for _, version := range []int64{4, 6} {
-		if len(a.UsablePoolsIfAllExhausted(pools, version, pools.IsExhausted)) > 0 {
-			a.Error = fmt.Sprintf("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
+		if needs(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
+			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
+			return
 		}
 	}
+}
+
+// MayNeedAddresses reports whether an interface without an error may still have to get an address.
+func (a *InterfacePoolChoice) MayNeedAddresses() bool {
+	isStarting := a.input != nil && cluster.AwaitsAddress(a.input.Pod)
+	hasAll := len(a.Has) > 0 && !isStarting
+	return a.Error == "" && !hasAll
+}
+
+// fail sets the error of an interface. The addresses that its pod has so far do not help it.
+func (a *InterfacePoolChoice) fail(format string, args ...any) {
+	a.Error, a.NoNewAddress, a.Has = fmt.Sprintf(format, args...), "", nil
+}
+
+// usablePools returns the names of the interface's usable pools of one IP version.
+func (a *InterfacePoolChoice) usablePools(pools PoolsByName, ipVersion int64) []string {
+	return a.UsablePoolsIfAllExhausted(pools, ipVersion, func(string) bool { return true })
 }
 
 // UsablePoolsIfAllExhausted returns the names of the pools in which the pod waits for a free address. These

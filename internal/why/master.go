@@ -9,11 +9,14 @@ import (
 
 // NodesThatNeedMasters returns the nodes on which the interface would be attached to a master. It returns none for an
 // interface that has an error already, or whose pod runs.
-func (a *InterfacePoolChoice) NodesThatNeedMasters() []string {
+func (a *InterfacePoolChoice) NodesThatNeedMasters() (names []string) {
 	if a.Error != "" || len(a.masters) == 0 || a.input == nil || a.input.Pod.Status.PodIP != "" {
 		return nil
 	}
-	return a.candidates
+	for _, node := range a.candidates {
+		names = append(names, node.Name)
+	}
+	return names
 }
 
 // SetErrorIfMasterIsMissing sets the field Error if one of the interface's nodes lacks a master of its network. A node
@@ -33,7 +36,7 @@ func (a *InterfacePoolChoice) SetErrorIfMasterIsMissing(links map[string]nodeinf
 		}
 	}
 	if len(lacking) > 0 {
-		a.Error = first.String()
+		a.fail("%s", first.String())
 	}
 	if len(lacking) > 1 {
 		a.Error += fmt.Sprintf(". %d of the pod's %d nodes lack it", len(lacking), len(a.candidates))

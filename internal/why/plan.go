@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -86,10 +85,10 @@ func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClai
 		if p.inputs.needsNoPool(row, pod) {
 			row.Error = ""
 		}
-		var kept []selection.KeptAddress
+		var kept []CurrentAddress
 		for _, a := range w.Existing[pod.Name] {
 			if a.Kept != nil && !w.isRunningPod() {
-				kept = append(kept, *a.Kept)
+				kept = append(kept, a)
 			} else if p.keepsAddress(row, a) {
 				row.AddCurrentAddress(a)
 			}
@@ -108,8 +107,10 @@ func (p *Plan) keepsAddress(row *plannedInterface, a CurrentAddress) bool {
 	switch {
 	case row.workload.isRunningPod():
 		return a.Interface == row.Name
-	case a.Kept != nil:
-		return row.judgeKeptAddress(*a.Kept).Match != lease.NoMatch
+	case a.Kept != nil && row.inherits() && len(row.candidates) > 1:
+		return row.judgeOnNode(a, nil).Match != lease.NoMatch // To try each node for each replica would take too long.
+	case a.Kept != nil && row.inherits():
+		return row.judgeKeptAddress(a).Match != lease.NoMatch
 	case a.Interface != row.Name, asksForAnother:
 		return false
 	}
@@ -120,11 +121,10 @@ func (p *Plan) keepsAddress(row *plannedInterface, a CurrentAddress) bool {
 // DaemonSet has a demand for each group of nodes. The pods of other workloads may run on any of their nodes, so
 // they can use the pools of all groups.
 func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
-	counted := map[netip.Addr]bool{}
 	for _, version := range []int64{4, 6} {
-		byInterface := map[string]*demand{}
+		byInterface, counted := map[string]*demand{}, map[[2]string]bool{}
 		for _, row := range rows {
-			pools := row.UsablePoolsIfAllExhausted(p.inputs.Pools, version, func(string) bool { return true })
+			pools := row.usablePools(p.inputs.Pools, version)
 			isStatic := slices.ContainsFunc(row.Asks, func(a netip.Addr) bool { return ipVersionOf(a) == version })
 			if row.Error != "" || len(pools) == 0 || isStatic || p.hasIPAMClaimAddresses(row) {
 				continue
@@ -135,10 +135,12 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 				byInterface[row.Name], p.demands = d, append(p.demands, d)
 			}
 			d.pools = append(d.pools, slices.DeleteFunc(pools, func(name string) bool { return slices.Contains(d.pools, name) })...)
-			for _, addresses := range w.Existing {
+			for pod, addresses := range w.Existing {
 				for _, a := range addresses {
-					if ipVersionOf(a.Addr) == version && !counted[a.Addr] && p.keepsAddress(row, a) {
-						counted[a.Addr], d.count = true, max(d.count-1, 0)
+					had := [2]string{pod, a.Interface}
+					serves := ipVersionOf(a.Addr) == version || row.inherits() && row.standsInFor(a.Addr, version)
+					if !counted[had] && serves && p.keepsAddress(row, a) {
+						counted[had], d.count = true, max(d.count-1, 0)
 					}
 				}
 			}
@@ -199,7 +201,7 @@ func (p *Plan) ScarcePools() map[string]bool {
 }
 
 func (p *Plan) poolOfStaticAddress(row *plannedInterface, addr netip.Addr) string {
-	return row.UsablePoolsIfAllExhausted(p.inputs.Pools, ipVersionOf(addr), func(string) bool { return true })[0]
+	return row.usablePools(p.inputs.Pools, ipVersionOf(addr))[0]
 }
 
 // Judge returns the explanations, with an error for each interface that would get no address. The map obstacles
@@ -258,11 +260,6 @@ func judgeStaticAddress(addr netip.Addr, rows []*plannedInterface, obstacle Obst
 			row.fail("pod %s/%s of the files asks for %s too: choose another address for one of them", rival.Namespace, rival.Pod, addr)
 		}
 	}
-}
-
-// fail sets the error of an interface. The addresses that its pod has so far do not help it.
-func (row *plannedInterface) fail(format string, args ...any) {
-	row.Error, row.Has = fmt.Sprintf(format, args...), nil
 }
 
 // judgeDemands takes each demand from its pools, in the order in which pods try them. The map left has the

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 )
@@ -25,6 +26,7 @@ func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[s
 	}
 	stored.Request, stored.Err = application.ParseRequest(annotations)
 	c := &PoolChoiceInputs{Settings: DefaultAgentSettings(), Pools: PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{}}
+	c.Keeping = identity.NewRules(true, true, nil)
 	c.Subnets = &subnetview.Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true}, Pools: c.Pools,
 		Subnets:   map[string]*v2beta1.SpiderSubnet{"lan": {Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.3"}}}},

@@ -27,7 +27,9 @@ import (
 // PoolChoiceInputs holds the objects, other than the pod itself, that decide which pools a pod may use.
 type PoolChoiceInputs struct {
 	Settings AgentSettings
-	Pools    PoolsByName
+	// Keeping says which pods get the addresses of their predecessors.
+	Keeping identity.AddressKeepingRules
+	Pools   PoolsByName
 	// Nodes are all nodes on which a pod may run.
 	Nodes []corev1.Node
 	// Namespaces holds the metadata of namespaces by name.
@@ -83,9 +85,13 @@ type InterfacePoolChoice struct {
 	Loses []ExplainedAddress `json:"loses,omitempty"`
 
 	// input is what an agent would decide from. It is nil if no agent would be asked.
-	input *selection.Input
-	// masters are the links that the network needs on the nodes, and candidates are those nodes.
-	masters, candidates []string
+	input    *selection.Input
+	selected selection.SelectedPools
+	// candidates are the nodes to which the explanation applies, and masters are the links that the network needs there.
+	candidates []*corev1.Node
+	masters    []string
+	// freed names the pools of the kept addresses that are released before the pod starts.
+	freed []string
 }
 
 // CandidatePool is a candidate pool for an interface.
@@ -123,7 +129,7 @@ func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
 // ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
 // times if the result differs between the nodes on which the pod may run.
 func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
-	choices, err := c.PoolChoices(selection.DecodePod(pod, identity.AddressKeepingRules{Machines: true}))
+	choices, err := c.PoolChoices(selection.DecodePod(pod, c.Keeping))
 	if err != nil {
 		return nil, err
 	}
@@ -168,9 +174,7 @@ func (c *PoolChoiceInputs) explainInterface(pod *selection.Pod, name string, nod
 			same = len(answers) - 1
 		}
 		answers[same].Nodes = append(answers[same].Nodes, nodes[i].Name)
-	}
-	for i := range answers {
-		answers[i].candidates = answers[i].Nodes
+		answers[same].candidates = append(answers[same].candidates, &nodes[i])
 	}
 	if len(answers) == 1 {
 		answers[0].Nodes = nil
@@ -241,7 +245,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 	if err == nil {
 		var selected selection.SelectedPools
 		selected, err = selection.Select(in)
-		answer.From, answer.input = selected.From, &in
+		answer.From, answer.input, answer.selected = selected.From, &in, selected
 		for _, choice := range selected.Chosen {
 			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
 			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.

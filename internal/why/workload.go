@@ -37,15 +37,16 @@ type Workload struct {
 type CurrentAddress struct {
 	Interface, Pool string
 	Addr            netip.Addr
-	// Kept is nil for an address that ends with its pod.
-	Kept *selection.KeptAddress
+	// Kept is nil for an address that ends with its pod. Its standing is for a pod on lastNode.
+	Kept     *selection.KeptAddress
+	lastNode string
 }
 
 // CurrentAddressOf returns an address of an endpoint, which is from the named pool.
 func CurrentAddressOf(e *lease.Endpoint, a lease.EndpointAddress, pool string) CurrentAddress {
 	current := CurrentAddress{Interface: a.Interface, Pool: pool, Addr: a.Addr}
 	if e.Sticky {
-		current.Kept = new(selection.KeptInEndpoint(e, a, ""))
+		current.Kept, current.lastNode = new(selection.KeptInEndpoint(e, a, "")), e.Node
 	}
 	return current
 }

@@ -36,7 +36,7 @@ func TestWhyAgreesWithTheAgentThatAKeptAddressNeedsNoUsablePool(t *testing.T) {
 	c.createNode("resumes-b", 0)
 	c.must(c.kubectl("patch", "spiderippool", "renumber-resumes", "--type", "merge", "--patch", `{"spec": {"disable": false, "nodeName": ["resumes-a"]}}`))
 	db := workloadDocument("StatefulSet", "resumes", 1, namesPool("renumber-resumes"))
-	if _, out, _ := c.pipe(db, "why", "-f", "-"); !strings.Contains(out, "Its next start fails on eth0, on node resumes-b") {
+	if _, out, _ := c.pipe(db, "why", "-f", "-"); !strings.Contains(out, "gets no address on eth0, on node resumes-b") {
 		t.Errorf("why does not say that the kept address is of no use on another node:\n%s", out)
 	}
 }

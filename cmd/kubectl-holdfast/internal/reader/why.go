@@ -111,7 +111,7 @@ func (l *addressRecordsLoader) loadNodes(ctx context.Context, c *why.PoolChoiceI
 // loadAgentSettings reads the agents' settings and the nodes' default CNI configuration.
 func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.PoolChoiceInputs) (err error) {
 	settings := l.loadSettings(ctx)
-	c.Settings = settings.AgentSettings
+	c.Settings, c.Keeping = settings.AgentSettings, settings.Keeping
 	for _, file := range []string{"cni.conflist", "default-network.conflist"} {
 		if text, ok := settings.files[file]; ok {
 			if c.Networks[""], err = why.ParseNetwork("", text); err != nil {
@@ -192,7 +192,7 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 // StatefulSet, or an external host.
 func (r *Reader) StaticAddressHolders(ctx context.Context, iface *why.InterfacePoolChoice) (map[netip.Addr]string, error) {
 	holders := map[netip.Addr]string{}
-	if iface.Error != "" || len(iface.Has) > 0 {
+	if !iface.MayNeedAddresses() {
 		return holders, nil
 	}
 	for _, addr := range iface.Asks {
@@ -243,20 +243,21 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 		}
 	}
 	known := false
-	var kept []selection.KeptAddress
+	var kept []why.CurrentAddress
 	for _, e := range l.found.Endpoints {
 		if !e.Sticky && e.PodUID != string(pod.UID) {
 			continue
 		}
 		for _, a := range e.Addresses {
+			detail, err := cluster.DecodeAddressConfig(a.Detail)
+			current := why.CurrentAddressOf(&e, a, detail.Pool)
 			if e.Sticky && cluster.AwaitsAddress(pod) {
-				k := selection.KeptInEndpoint(&e, a, pod.Spec.NodeName)
 				if e.PodUID == string(pod.UID) { // The ADD of another interface may have written the endpoint.
-					k.Standing = selection.Moved
+					current.Kept.Standing = selection.Moved
 				}
-				kept, known = append(kept, k), true
-			} else if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
-				add(why.CurrentAddressOf(&e, a, detail.Pool))
+				kept, known = append(kept, current), true
+			} else if err == nil {
+				add(current)
 				known = true
 			}
 		}

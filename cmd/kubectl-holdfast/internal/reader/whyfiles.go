@@ -136,7 +136,9 @@ func (l *addressRecordsLoader) countFreeAddresses(c *why.PoolChoiceInputs) {
 	for _, pool := range l.found.Pools {
 		if c.Free[pool.Name] = l.found.CountFreeAddresses(pool); c.Free[pool.Name] > 0 {
 			c.Pools[pool.Name] = c.Pools[pool.Name].DeepCopy()
-			meta.RemoveStatusCondition(&c.Pools[pool.Name].Status.Conditions, v2beta1.ConditionExhausted)
+			status := &c.Pools[pool.Name].Status
+			status.FreeIPCount = new(c.Free[pool.Name])
+			meta.RemoveStatusCondition(&status.Conditions, v2beta1.ConditionExhausted)
 		}
 	}
 }

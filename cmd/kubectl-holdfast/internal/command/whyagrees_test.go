@@ -1,0 +1,207 @@
+package command
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// situation is the start of a StatefulSet's pod, after its pool and its template have changed.
+type situation struct {
+	set, description string
+	// pool is the pool of the earlier pod, and kept is that pod's address, or empty if there was none.
+	pool, kept string
+	// static is a free address in a pool that has changed in the same way.
+	static   string
+	template func(*situation) map[string]string
+
+	// answers has what each command has said before the pod started.
+	answers map[string]string
+	got     []cni.Address
+	failure error
+}
+
+func changedTemplates() map[string]func(*situation) map[string]string {
+	names := func(pools string, more ...string) func(*situation) map[string]string {
+		return func(s *situation) map[string]string {
+			annotations := map[string]string{selection.PoolAnnotation: strings.ReplaceAll(pools, "OWN", s.pool)}
+			for pair := range slices.Chunk(more, 2) {
+				annotations[pair[0]] = pair[1]
+			}
+			return annotations
+		}
+	}
+	asks := func(addr func(*situation) string) func(*situation) map[string]string {
+		return func(s *situation) map[string]string {
+			return map[string]string{selection.AddressesAnnotation: `{"eth0": ["` + addr(s) + `"]}`}
+		}
+	}
+	return map[string]func(*situation) map[string]string{
+		"the same pool":         names(`{"ipv4": ["OWN"]}`),
+		"another pool":          names(`{"ipv4": ["other"]}`),
+		"a second pool":         names(`{"ipv4": ["OWN", "other"]}`),
+		"a misspelt pool":       names(`{"ipv4": ["misspelt"]}`),
+		"both IP versions":      names(`{"ipv4": ["OWN"], "ipv6": ["six"]}`),
+		"a full IPv6 pool":      names(`{"ipv4": ["OWN"], "ipv6": ["full"]}`),
+		"only a full IPv6 pool": names(`{"ipv6": ["full"]}`),
+		"only IPv6":             names(`{"ipv6": ["six"]}`),
+		"invalid JSON":          names(`{`),
+		"a required address":    names(`{"ipv4": ["OWN", "other"]}`, selection.NodeAffinityAnnotation, selection.AffinityRequired),
+		"no keeping":            names(`{"ipv4": ["OWN", "other"]}`, identity.KeepAnnotation, "false"),
+		"its kept address":      asks(func(s *situation) string { return cmp.Or(s.kept, s.static) }),
+		"another address":       asks(func(s *situation) string { return s.static }),
+		"an IPv6 address":       asks(func(s *situation) string { return "fd00:155::2:" + s.set[1:] }),
+		"a taken IPv6 address":  asks(func(s *situation) string { return cmp.Or(s.kept, s.static) + `", "fd00:155::1` }),
+		"a poolless address":    asks(func(*situation) string { return "192.0.2.1" }),
+	}
+}
+
+// The test tries each change of a pool with each change of a template, for a first pod, a restart and a move.
+func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts hundreds of pods")
+	}
+	c := newCluster(t, "foretells")
+	here, there := c.node("foretells-here"), c.node("foretells-there")
+	c.must(c.kubectl("label", "node", here.name, corev1.LabelHostname+"="+here.name))
+	pool := func(name string, n int) {
+		c.pool(name, v2beta1.IPPoolSpec{Subnet: "10.155.0.0/16", IPs: v2beta1.Ranges{fmt.Sprintf("10.155.%d.0-10.155.%[1]d.255", n)}})
+	}
+	pool("other", 100)
+	c.pool("six", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64", IPs: v2beta1.Ranges{"fd00:155::100-fd00:155::1ff"}})
+	c.pool("static-six", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64", IPs: v2beta1.Ranges{"fd00:155::1", "fd00:155::2:0-fd00:155::2:fff"}})
+	taker, err := c.kube.CoreV1().Pods(c.namespace).Create(c.Context(), &corev1.Pod{Spec: podSpec(there.name), ObjectMeta: metav1.ObjectMeta{
+		Name: "taker", Annotations: map[string]string{selection.AddressesAnnotation: `{"eth0": ["fd00:155::1"]}`},
+	}}, metav1.CreateOptions{})
+	c.must(err)
+	c.runs(taker.Name, there.add(cni.Pod{Namespace: c.namespace, Name: taker.Name, UID: string(taker.UID)}))
+	c.pool("full", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64"})
+
+	var all []*situation
+	for n, change := range []string{
+		`{}`, `{"disable": true}`, `{"nodeName": ["foretells-there"]}`, `{"namespaceName": ["other"]}`,
+		`{"podAffinity": {"matchLabels": {"app": "other"}}}`, `{"excludeIPs": ["10.155.10.0-10.155.11.255"]}`, `{"multusName": ["other"]}`,
+	} {
+		drawn, static := fmt.Sprint("drawn-", n), fmt.Sprint("static-", n)
+		pool(drawn, 2*n)
+		pool(static, 2*n+1)
+		for past, on := range map[string]*node{"first pod": nil, "restart": here, "move": there} {
+			for name, template := range changedTemplates() {
+				s := &situation{
+					set: fmt.Sprint("s", len(all)), description: fmt.Sprintf("%s with %s, after the pool's change %s", past, name, change),
+					pool: drawn, static: fmt.Sprintf("10.155.%d.%d", 2*n+1, len(all)%256), template: template, answers: map[string]string{},
+				}
+				all = append(all, s)
+				c.statefulSet(s.set, 1)
+				if c.namePools(s.set, `{"ipv4": ["`+drawn+`"]}`); on != nil {
+					earlier := on.startMember(s.set + "-0")
+					earlier.evict()
+					s.kept = earlier.addrs[0]
+				}
+			}
+		}
+		for _, name := range []string{drawn, static} {
+			_, err := c.kinds.IPPools().Patch(c.Context(), name, types.MergePatchType, []byte(`{"spec": `+change+`}`), metav1.PatchOptions{})
+			c.must(err)
+		}
+	}
+	here.awaitPoolCache()
+	for _, name := range []string{"full", "drawn-5"} {
+		c.await("the status of pool "+name+" counts no address", func() bool {
+			pool, err := c.kinds.IPPools().Get(c.Context(), name, metav1.GetOptions{})
+			return err == nil && pool.Status.TotalIPCount != nil && *pool.Status.TotalIPCount == 0
+		})
+	}
+
+	var adds sync.WaitGroup
+	for _, s := range all {
+		pod := s.askAndCreatePod(here)
+		adds.Go(func() {
+			var result *cni.AddResult
+			if result, s.failure = here.client.Add(c.Context(), cni.AddRequest{Attachment: attachment(pod), Network: "net"}); s.failure == nil {
+				s.got = result.Addresses
+			}
+		})
+	}
+	adds.Wait()
+	for _, s := range all {
+		for command, answer := range s.answers {
+			if fault := s.contradiction(answer); fault != "" {
+				t.Errorf("%s: %s: %s\nkept: %s, got: %v, failure: %v\n%s", s.description, command, fault, s.kept, s.got, s.failure, answer)
+			}
+		}
+	}
+}
+
+// askAndCreatePod asks why about the changed StatefulSet, applies it, creates its pod on a node, and asks about that.
+func (s *situation) askAndCreatePod(n *node) cni.Pod {
+	sets, kind := n.kube.AppsV1().StatefulSets(n.namespace), appsv1.SchemeGroupVersion.WithKind("StatefulSet")
+	set, err := sets.Get(n.Context(), s.set, metav1.GetOptions{})
+	n.must(err)
+	set.Spec.Template.Annotations, set.Spec.Template.Spec.NodeSelector = s.template(s), map[string]string{corev1.LabelHostname: n.name}
+	file := appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: s.set}, Spec: set.Spec}
+	file.SetGroupVersionKind(kind)
+	text, err := yaml.Marshal(file)
+	n.must(err)
+	_, s.answers["why -f"], _ = n.pipe(string(text), "why", "-f", "-", "-o", "json")
+
+	_, err = sets.Update(n.Context(), set, metav1.UpdateOptions{})
+	n.must(err)
+	pod := &corev1.Pod{ObjectMeta: set.Spec.Template.ObjectMeta, Spec: set.Spec.Template.Spec}
+	pod.Name, pod.Spec.NodeName, pod.OwnerReferences = s.set+"-0", n.name, []metav1.OwnerReference{*metav1.NewControllerRef(set, kind)}
+	pod, err = n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), pod, metav1.CreateOptions{})
+	n.must(err)
+	_, s.answers["why POD"], _ = n.run("why", pod.Name, "-o", "json")
+	return cni.Pod{Namespace: n.namespace, Name: pod.Name, UID: string(pod.UID)}
+}
+
+// contradiction says in what the agent has done otherwise than an answer foretold, or returns "".
+func (s *situation) contradiction(answer string) string {
+	var e explanation
+	if err := json.Unmarshal([]byte(answer), &e); err != nil || len(e.Interfaces) == 0 {
+		return "there is no answer"
+	}
+	i := e.Interfaces[0]
+	if e.fails() != (s.failure != nil) {
+		return "they differ on whether the pod starts"
+	}
+	if s.failure != nil {
+		return ""
+	}
+	foretold := i.Asks
+	for _, has := range i.Has {
+		foretold = append(foretold, has.Address)
+	}
+	for _, addr := range foretold {
+		if !slices.ContainsFunc(s.got, func(a cni.Address) bool { return a.Prefix.Addr() == addr }) {
+			return "the pod lacks " + addr.String()
+		}
+	}
+	for _, a := range s.got {
+		isOffered := func(p why.CandidatePool) bool { return p.Name == a.Pool && p.Refused == "" }
+		switch addr := a.Prefix.Addr(); {
+		case slices.Contains(foretold, addr):
+		case addr.String() == s.kept:
+			return "nothing says that the pod keeps " + s.kept
+		case !slices.ContainsFunc(i.Pools, isOffered):
+			return "nothing says that the pod may use pool " + a.Pool
+		}
+	}
+	return ""
+}

@@ -1,0 +1,125 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// AddKeptAddresses records what becomes of the addresses that are kept for a pod which has not started yet. An
+// address that the pod requires and cannot have stops the pod, unless another one of its IP version is kept too.
+func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
+	lose := func(k CurrentAddress, because string) {
+		a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: because})
+	}
+	works, blocks := map[int64]*CurrentAddress{}, map[int64]error{}
+	for _, k := range kept {
+		switch v, version := a.judgeKeptAddress(k), ipVersionOf(k.Addr); {
+		case a.input != nil && !a.inherits() && k.Interface == a.Name:
+			a.freed = append(a.freed, k.Pool)
+			lose(k, "the pod keeps no address of an earlier pod")
+		case v.Blocks != nil:
+			blocks[version] = v.Blocks
+		case v.Match != lease.NoMatch:
+			works[version] = cmp.Or(works[version], &k)
+		case v.Loss != "":
+			lose(k, v.Loss)
+		}
+	}
+	for _, versions := range [][2]int64{{4, 6}, {6, 4}} {
+		own, other := versions[0], versions[1]
+		isUnwanted := !a.hasPools(own) && a.hasPools(other)
+		switch k := works[own]; {
+		case k == nil && blocks[own] != nil:
+			a.fail("%v", blocks[own])
+			return
+		case k == nil:
+		case isUnwanted && (works[other] != nil || a.insistsOnStaticAddresses()):
+			lose(*k, fmt.Sprintf("the interface has no IPv%d pool", own))
+		default:
+			a.AddCurrentAddress(*k)
+		}
+	}
+	if a.Error != "" && len(kept) > 0 {
+		a.Has = nil
+	}
+}
+
+// standsInFor reports whether an interface that keeps an address gets no new one of an IP version. That also holds
+// for the other version, if the interface has pools only for that one.
+func (a *InterfacePoolChoice) standsInFor(kept netip.Addr, version int64) bool {
+	return ipVersionOf(kept) == version || !a.hasPools(ipVersionOf(kept))
+}
+
+func (a *InterfacePoolChoice) hasPools(ipVersion int64) bool {
+	if ipVersion == 4 {
+		return len(a.selected.IPv4) > 0
+	}
+	return len(a.selected.IPv6) > 0
+}
+
+func (a *InterfacePoolChoice) insistsOnStaticAddresses() bool {
+	static, _ := a.input.Choices()
+	return selection.OverrideKeptAddresses(a.input.Decoded, static)
+}
+
+// resumesWith reports whether an agent starts the pod with a kept address, although it can select no pool. That
+// fails if the address does not work on the node, or if the interface lacks a static address on which it insists.
+func (a *InterfacePoolChoice) resumesWith(kept CurrentAddress) bool {
+	if a.judgeKeptAddress(kept).Match == lease.NoMatch {
+		return false
+	}
+	static, _ := a.input.Choices()
+	lacks := func(s selection.StaticAddress) bool { return !a.has(s.Addr) }
+	return !a.insistsOnStaticAddresses() || !slices.ContainsFunc(static, lacks)
+}
+
+// inherits reports whether an agent would look for the addresses that are kept for the pod.
+func (a *InterfacePoolChoice) inherits() bool {
+	return a.input != nil && !a.Foreign && a.input.Decoded.Identity.Sticky
+}
+
+// judgeKeptAddress returns the agent's verdict on a kept address. Of several nodes, one on which the address works
+// decides, because the pod prefers it.
+func (a *InterfacePoolChoice) judgeKeptAddress(kept CurrentAddress) (v selection.Verdict) {
+	for _, node := range a.candidates {
+		if node.Name == "" { // The nodes could not be read, or none fits yet.
+			node = nil
+		}
+		if v = a.judgeOnNode(kept, node); v.Match != lease.NoMatch {
+			break
+		}
+	}
+	return v
+}
+
+// judgeOnNode returns the verdict of the agent on a node. Without a node, no rule about nodes applies.
+func (a *InterfacePoolChoice) judgeOnNode(kept CurrentAddress, node *corev1.Node) selection.Verdict {
+	if !a.inherits() {
+		return selection.Verdict{}
+	}
+	in, k := *a.input, *kept.Kept
+	if in.Node = node; node != nil && selection.KnownAndDifferent(kept.lastNode, node.Name) {
+		k.Standing |= selection.Moved
+	}
+	if in.Config.Name = cmp.Or(in.Config.Name, in.Networks()[a.Name]); in.Config.Name == "" && k.Interface != a.Name {
+		return selection.Verdict{} // Nothing shows that the address has followed its network.
+	}
+	v := selection.NewHeir(&in, &a.selected).Judge(k)
+	static, _ := in.Choices()
+	for _, s := range static {
+		isOther := s.Addr.Is4() == k.Addr.Is4() && s.Addr != k.Addr
+		prevails := v.Loss != "" && v.Blocks == nil
+		prevails = prevails || selection.OverrideKeptAddresses(in.Decoded, static)
+		if isOther && prevails && v != (selection.Verdict{}) {
+			return selection.Verdict{Loss: fmt.Sprintf("%s asks for %s", s.From, s.Addr)}
+		}
+	}
+	return v
+}
