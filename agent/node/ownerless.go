@@ -18,7 +18,7 @@ const keptNameTimeout = time.Second
 // addresses if its name does already. No other pod costs a request.
 func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) identity.Identity {
 	id, rules := a.identityByKeptAddress(pod), a.config.Identities()
-	if id.Sticky || !rules.StatefulSets || !identity.IsAdoptable(pod.Object) || rules.DeclinesKeptAddresses(pod.Object) {
+	if id.Sticky || !rules.KeepsAddressesIfNameDoes(pod.Object) {
 		return id
 	}
 	ctx, cancel := context.WithTimeout(ctx, keptNameTimeout)

@@ -125,6 +125,17 @@ func TestScenarioOfPlacement(t *testing.T) {
 			h.expect(stuck.leaving && !running.leaving, "only the waiting pod is deleted after the correction")
 			h.runOn("c", h.createOnEdge(false))
 		}},
+		"PodsStartWithoutTheController": {script: func(h *sim) {
+			h.moveEdge("a")
+			h.crashController(h.controllers[0])
+			right, wrong := h.createOnEdge(true), h.createOnEdge(true)
+			h.bind(wrong, h.nodeNamed("b"))
+			h.runOn("a", right)
+			h.expect(!wrong.leaving, "the pod on another node waits")
+			h.startController(h.controllers[0])
+			h.pause(time.Minute)
+			h.expect(wrong.leaving && !right.leaving, "the returning controller deletes only the waiting pod")
+		}},
 		"PodThatHasMovedOnlyOneOfItsAddressesIsReplaced": {script: func(h *sim) {
 			h.moveEdge("a")
 			h.applyManifest("spidermultusconfigs", `{metadata: {namespace: default, name: edge}, spec: {cniType: macvlan, macvlan: {master: [ens8], ippools: {ipv4: [edge]}}}}`)

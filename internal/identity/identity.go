@@ -146,6 +146,12 @@ func (r AddressKeepingRules) MayInheritAddresses(pod *corev1.Pod) bool {
 	return hasOptedOut || r.IdentityOf(pod).Sticky
 }
 
+// KeepsAddressesIfNameDoes reports whether a pod takes the kept addresses of its name, although its object does not
+// show that it keeps any: a StatefulSet could adopt it.
+func (r AddressKeepingRules) KeepsAddressesIfNameDoes(pod *corev1.Pod) bool {
+	return r.StatefulSets && IsAdoptable(pod) && !r.DeclinesKeptAddresses(pod)
+}
+
 // DeclinesKeptAddresses reports whether a pod's name can have kept addresses that the pod does not ask for. A pod
 // without an owner may still be adopted, and declines them only by [KeepAnnotation].
 func (r AddressKeepingRules) DeclinesKeptAddresses(pod *corev1.Pod) bool {

@@ -21,7 +21,7 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 	works, blocks := map[int64]*CurrentAddress{}, map[int64]error{}
 	for _, k := range kept {
 		switch v, version := a.judgeKeptAddress(k), ipVersionOf(k.Addr); {
-		case a.input != nil && !a.inherits() && k.Interface == a.Name:
+		case a.input != nil && a.keeping.DeclinesKeptAddresses(a.input.Pod) && k.Interface == a.Name:
 			a.freed = append(a.freed, k.Pool)
 			lose(k, "the pod keeps no address of an earlier pod")
 		case v.Blocks != nil:
@@ -82,7 +82,10 @@ func (a *InterfacePoolChoice) resumesWith(kept CurrentAddress) bool {
 
 // inherits reports whether an agent would look for the addresses that are kept for the pod.
 func (a *InterfacePoolChoice) inherits() bool {
-	return a.input != nil && !a.Foreign && a.input.Decoded.Identity.Sticky
+	if a.input == nil || a.Foreign {
+		return false
+	}
+	return a.input.Decoded.Identity.Sticky || a.keeping.KeepsAddressesIfNameDoes(a.input.Pod)
 }
 
 // judgeKeptAddress returns the agent's verdict on a kept address. Of several nodes, one on which the address works

@@ -87,6 +87,7 @@ type InterfacePoolChoice struct {
 	// input is what an agent would decide from. It is nil if no agent would be asked.
 	input    *selection.Input
 	selected selection.SelectedPools
+	keeping  identity.AddressKeepingRules
 	// candidates are the nodes to which the explanation applies, and masters are the links that the network needs there.
 	candidates []*corev1.Node
 	masters    []string
@@ -245,7 +246,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 	if err == nil {
 		var selected selection.SelectedPools
 		selected, err = selection.Select(in)
-		answer.From, answer.input, answer.selected = selected.From, &in, selected
+		answer.From, answer.input, answer.selected, answer.keeping = selected.From, &in, selected, c.Keeping
 		for _, choice := range selected.Chosen {
 			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
 			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.

@@ -22,14 +22,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// situation is the start of a StatefulSet's pod, after its pool and its template have changed.
+// situation is the start of a StatefulSet's pod, after its pool and the pod itself have changed.
 type situation struct {
 	set, description string
 	// pool is the pool of the earlier pod, and kept is that pod's address, or empty if there was none.
 	pool, kept string
 	// static is a free address in a pool that has changed in the same way.
-	static   string
-	template func(*situation) map[string]string
+	static string
+	change podChange
 
 	// answers has what each command has said before the pod started.
 	answers map[string]string
@@ -37,22 +37,24 @@ type situation struct {
 	failure error
 }
 
-func changedTemplates() map[string]func(*situation) map[string]string {
-	names := func(pools string, more ...string) func(*situation) map[string]string {
-		return func(s *situation) map[string]string {
-			annotations := map[string]string{selection.PoolAnnotation: strings.ReplaceAll(pools, "OWN", s.pool)}
+// podChange turns the pod of an unchanged StatefulSet into that of a situation.
+type podChange func(*situation, *corev1.Pod)
+
+func podChanges() map[string]podChange {
+	names := func(pools string, more ...string) podChange {
+		return func(s *situation, pod *corev1.Pod) {
+			pod.Annotations = map[string]string{selection.PoolAnnotation: strings.ReplaceAll(pools, "OWN", s.pool)}
 			for pair := range slices.Chunk(more, 2) {
-				annotations[pair[0]] = pair[1]
+				pod.Annotations[pair[0]] = pair[1]
 			}
-			return annotations
 		}
 	}
-	asks := func(addr func(*situation) string) func(*situation) map[string]string {
-		return func(s *situation) map[string]string {
-			return map[string]string{selection.AddressesAnnotation: `{"eth0": ["` + addr(s) + `"]}`}
+	asks := func(addr func(*situation) string) podChange {
+		return func(s *situation, pod *corev1.Pod) {
+			pod.Annotations = map[string]string{selection.AddressesAnnotation: `{"eth0": ["` + addr(s) + `"]}`}
 		}
 	}
-	return map[string]func(*situation) map[string]string{
+	return map[string]podChange{
 		"the same pool":         names(`{"ipv4": ["OWN"]}`),
 		"another pool":          names(`{"ipv4": ["other"]}`),
 		"a second pool":         names(`{"ipv4": ["OWN", "other"]}`),
@@ -69,10 +71,12 @@ func changedTemplates() map[string]func(*situation) map[string]string {
 		"an IPv6 address":       asks(func(s *situation) string { return "fd00:155::2:" + s.set[1:] }),
 		"a taken IPv6 address":  asks(func(s *situation) string { return cmp.Or(s.kept, s.static) + `", "fd00:155::1` }),
 		"a poolless address":    asks(func(*situation) string { return "192.0.2.1" }),
+		"no owner":              func(_ *situation, pod *corev1.Pod) { pod.OwnerReferences = nil },
+		"no owner and no label": func(_ *situation, pod *corev1.Pod) { pod.OwnerReferences, pod.Labels = nil, nil },
 	}
 }
 
-// The test tries each change of a pool with each change of a template, for a first pod, a restart and a move.
+// The test tries each change of a pool with each change of a pod, for a first pod, a restart and a move.
 func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts hundreds of pods")
@@ -102,10 +106,10 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 		pool(drawn, 2*n)
 		pool(static, 2*n+1)
 		for past, on := range map[string]*node{"first pod": nil, "restart": here, "move": there} {
-			for name, template := range changedTemplates() {
+			for name, ofPod := range podChanges() {
 				s := &situation{
 					set: fmt.Sprint("s", len(all)), description: fmt.Sprintf("%s with %s, after the pool's change %s", past, name, change),
-					pool: drawn, static: fmt.Sprintf("10.155.%d.%d", 2*n+1, len(all)%256), template: template, answers: map[string]string{},
+					pool: drawn, static: fmt.Sprintf("10.155.%d.%d", 2*n+1, len(all)%256), change: ofPod, answers: map[string]string{},
 				}
 				all = append(all, s)
 				c.statefulSet(s.set, 1)
@@ -149,22 +153,29 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	}
 }
 
-// askAndCreatePod asks why about the changed StatefulSet, applies it, creates its pod on a node, and asks about that.
+// askAndCreatePod asks why about the file that makes the changed pod, creates that pod on a node, and asks about it.
 func (s *situation) askAndCreatePod(n *node) cni.Pod {
 	sets, kind := n.kube.AppsV1().StatefulSets(n.namespace), appsv1.SchemeGroupVersion.WithKind("StatefulSet")
 	set, err := sets.Get(n.Context(), s.set, metav1.GetOptions{})
 	n.must(err)
-	set.Spec.Template.Annotations, set.Spec.Template.Spec.NodeSelector = s.template(s), map[string]string{corev1.LabelHostname: n.name}
-	file := appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: s.set}, Spec: set.Spec}
-	file.SetGroupVersionKind(kind)
+	template := &set.Spec.Template
+	template.Spec.NodeSelector = map[string]string{corev1.LabelHostname: n.name}
+	pod := &corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod.Name, pod.OwnerReferences = s.set+"-0", []metav1.OwnerReference{*metav1.NewControllerRef(set, kind)}
+	s.change(s, pod)
+	template.Annotations = pod.Annotations
+
+	var file any = pod
+	if len(pod.OwnerReferences) > 0 {
+		file = appsv1.StatefulSet{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: kind.Kind}, ObjectMeta: metav1.ObjectMeta{Name: s.set}, Spec: set.Spec}
+	}
 	text, err := yaml.Marshal(file)
 	n.must(err)
 	_, s.answers["why -f"], _ = n.pipe(string(text), "why", "-f", "-", "-o", "json")
 
 	_, err = sets.Update(n.Context(), set, metav1.UpdateOptions{})
 	n.must(err)
-	pod := &corev1.Pod{ObjectMeta: set.Spec.Template.ObjectMeta, Spec: set.Spec.Template.Spec}
-	pod.Name, pod.Spec.NodeName, pod.OwnerReferences = s.set+"-0", n.name, []metav1.OwnerReference{*metav1.NewControllerRef(set, kind)}
+	pod.Spec.NodeName = n.name
 	pod, err = n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), pod, metav1.CreateOptions{})
 	n.must(err)
 	_, s.answers["why POD"], _ = n.run("why", pod.Name, "-o", "json")
