@@ -2,10 +2,12 @@ package selection
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 
+	"github.com/containernetworking/cni/pkg/types"
 	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -52,7 +54,7 @@ func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr)
 		{New, func() string { return in.parentInterfaceMismatchReason(pool) }},
 		{New | anyKept, func() string { return in.partMismatchReason(pool, addr) }},
 		{New | Requested, func() string { return in.reservationReason(addr) }},
-		{New | Kept | Moved, func() string { return in.rangeMismatchReason(pool, addr) }},
+		{New | Kept | Moved, func() string { return in.rangeMismatchReason(s, pool, addr) }},
 		{New | Kept | Moved, func() string { return in.replacementReason(addr) }},
 	} {
 		if refusal == "" && rule.appliesTo&s != 0 {
@@ -134,8 +136,9 @@ func (in *Input) reservationReason(addr netip.Addr) string {
 	return ""
 }
 
-// rangeMismatchReason refuses what the plugin would reject because of the keys of a former IPAM.
-func (in *Input) rangeMismatchReason(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
+// rangeMismatchReason refuses what the plugin would reject because of the keys of a former IPAM. It gives no advice
+// about a kept address, which is replaced as the keys ask.
+func (in *Input) rangeMismatchReason(s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	subnet, gateway, hasRanges := in.subnetToCompare(pool)
 	if !hasRanges {
 		return ""
@@ -147,10 +150,15 @@ func (in *Input) rangeMismatchReason(pool *v2beta1.SpiderIPPool, addr netip.Addr
 		}
 		addr = all.Ranges()[0].From()
 	}
-	if _, err := in.Config.Ranges.Check(netip.PrefixFrom(addr, subnet.Bits()), gateway, pool.Name); err != nil {
-		return "does not suit the network: " + err.Error()
+	_, err := in.Config.Ranges.Check(netip.PrefixFrom(addr, subnet.Bits()), gateway, pool.Name)
+	if err == nil {
+		return ""
 	}
-	return ""
+	reason := err.Error()
+	if mismatch, ok := errors.AsType[*types.Error](err); ok && s&New == 0 {
+		reason = mismatch.Msg
+	}
+	return "does not suit the network: " + reason
 }
 
 // subnetToCompare returns the subnet and the gateway that the pool gives to pods of the node. ok is false if they

@@ -2,6 +2,7 @@ package selection_test
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -59,6 +60,19 @@ func TestEachRuleAppliesToItsStandings(t *testing.T) {
 			if refusal := selection.MayHave(in, s, pool, addr); (refusal != "") != (c.refuses&s != 0) {
 				t.Errorf("%s, standing %05b: the refusal is %q, want one for %05b", name, s, refusal, c.refuses)
 			}
+		}
+	}
+}
+
+func TestOnlyTheRefusalOfANewAddressAdvisesToChangeTheNetworksRange(t *testing.T) {
+	addr := netip.MustParseAddr("10.1.0.2")
+	pool := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: v2beta1.Ranges{"10.1.0.1-10.1.0.99"}}}
+	in := inputOnRack(nil, pool)
+	in.Config.Ranges = ipamkeys.Ranges{{First: addr.Next()}}
+	for s, advises := range map[selection.Standing]bool{selection.New: true, selection.Kept: false, selection.Moved: false} {
+		refusal := selection.MayHave(in, s, pool, addr)
+		if !strings.Contains(refusal, "does not have 10.1.0.2") || strings.Contains(refusal, "change the range") != advises {
+			t.Errorf("standing %05b: %s", s, refusal)
 		}
 	}
 }
