@@ -66,7 +66,7 @@ func (r *Request) matchLevelOf(k Kept) Match {
 // The caller holds l.mu.
 func (l *Lessee) isOnOtherInterface(r *Request, addr netip.Addr) bool {
 	e := l.entries[addr]
-	return e.State == Assigned && !e.Prepared() && e.Owner.PodUID == r.Owner.PodUID && e.Owner != r.Owner
+	return e.InUse() && e.Owner.PodUID == r.Owner.PodUID && e.Owner != r.Owner
 }
 
 // displacedInterfacePrefix is prepended to the interface name of a parked address ([EndpointAddress.Parked]).

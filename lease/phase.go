@@ -90,6 +90,9 @@ func (e *Entry) isUnrequested() bool { return e.Ahead || e.Evicted }
 // Prepared reports whether the entry is in [PhasePrepared].
 func (e *Entry) Prepared() bool { return e.Phase() == PhasePrepared }
 
+// InUse reports whether a sandbox has the address, whether it is known or not.
+func (e *Entry) InUse() bool { return e.State == Assigned && !e.Prepared() }
+
 // Answered reports whether the entry is in [PhaseAnswered].
 func (e *Entry) Answered() bool { return e.Phase() == PhaseAnswered }
 

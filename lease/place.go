@@ -346,7 +346,7 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 // endpoint lacks. The caller holds l.mu.
 func (l *Lessee) movedAddrsOf(owner Owner, ep *Endpoint) (moved []EndpointAddress) {
 	for _, e := range l.entries {
-		isInUse := e.Owner == owner && e.State == Assigned && !e.Prepared()
+		isInUse := e.Owner == owner && e.InUse()
 		if isInUse && e.Sticky && e.PoolKnown() && l.hasLeaseMoved(&e) && !ep.Has(e.Addr) {
 			moved = append(moved, EndpointAddress{Interface: owner.Interface, Addr: e.Addr, Detail: e.Detail})
 		}

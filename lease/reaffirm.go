@@ -17,7 +17,7 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 	if l.Ready() != nil {
 		return false, nil // The node may have been fenced.
 	}
-	for _, e := range l.Where(func(e *Entry) bool { return e.State == Assigned && !e.Prepared() && !l.blockMatchesEntry(e) }) {
+	for _, e := range l.Where(func(e *Entry) bool { return e.InUse() && !l.blockMatchesEntry(e) }) {
 		if !lives(&e) {
 			continue
 		}
@@ -31,7 +31,7 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 
 // callsForPin reports whether a pod uses the address as its identity's, so that [Lessee.Reaffirm] writes a lost pin again.
 func (e *Entry) callsForPin() bool {
-	return e.State == Assigned && !e.Prepared() && e.Sticky && e.PoolKnown()
+	return e.InUse() && e.Sticky && e.PoolKnown()
 }
 
 // blockMatchesEntry reports whether the cached block has the lease and the pin that a journal entry calls

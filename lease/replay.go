@@ -151,10 +151,10 @@ func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool
 			continue // The address was free here, so it returns to the owner of the pin.
 		}
 		lessee, leased := b.LesseeOf(e.Addr)
-		mayTakeOver := takeOver && own && e.State == Assigned && !e.Prepared()
+		mayTakeOver := takeOver && own && e.InUse()
 		switch here := lessee.UID == node.UID; {
 		case leased && !here && !mayTakeOver:
-			if waiting |= at; e.State == Assigned && !e.Prepared() && !e.Moved {
+			if waiting |= at; e.InUse() && !e.Moved {
 				b.Hold(e.Addr, singlePodIdentity(e.Namespace, e.PodName(), e.Owner.Interface))
 			}
 			continue

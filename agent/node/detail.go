@@ -182,7 +182,7 @@ func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (
 // satisfies match. It skips addresses that were assigned in advance and that no CNI ADD has requested yet.
 func (a *Agent) assignedPrefixesAndRoutes(match func(*lease.Entry) bool) (details []cluster.AddressConfig, err error) {
 	for _, e := range a.lessee.Where(match) {
-		if e.State != lease.Assigned || e.Prepared() {
+		if !e.InUse() {
 			continue
 		}
 		d, decodeErr := cluster.DecodeAddressConfig(e.Detail)

@@ -26,7 +26,7 @@ const failedMigrationCheckPeriod = 5 * time.Second
 // node.
 func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 	hasMigrated := func(e *lease.Entry) bool {
-		return e.Moved && e.State == lease.Assigned && !e.Prepared() && e.Identity().Holder().Kind == lease.HolderMachine
+		return e.Moved && e.InUse() && e.Identity().Holder().Kind == lease.HolderMachine
 	}
 	stays := map[*corev1.Pod]bool{}
 	for _, e := range a.lessee.Where(hasMigrated) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // keptNameTimeout is how long a pod without an owner waits to learn whether its name keeps addresses. It may be a
@@ -34,7 +33,7 @@ func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) iden
 func (a *Agent) identityByKeptAddress(pod *selection.Pod) identity.Identity {
 	id := pod.Identity
 	for _, e := range a.lessee.OfPod(pod.UID) {
-		if !e.Sticky || e.State != lease.Assigned || e.Prepared() || e.Namespace != pod.Object.Namespace {
+		if !e.Sticky || !e.InUse() || e.Namespace != pod.Object.Namespace {
 			continue
 		}
 		if e.Kind != id.Kind {

@@ -42,7 +42,7 @@ func (in *Input) networkPoolsIfAnnotationsOutdated(version int64) (names []strin
 // isAddressOfFormerNetwork reports whether an outdated annotation names an address outside the subnets of the
 // interface's network.
 func (in *Input) isAddressOfFormerNetwork(addr netip.Addr) bool {
-	_, pools := in.networkPoolsIfAnnotationsOutdated(ipVersionOf(addr))
+	_, pools := in.networkPoolsIfAnnotationsOutdated(IPVersionOf(addr))
 	return len(pools) > 0 && !anySubnetOverlaps(pools, netip.PrefixFrom(addr, addr.BitLen()))
 }
 

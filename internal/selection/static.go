@@ -39,9 +39,10 @@ func OverrideKeptAddresses(pod *Pod, static []StaticAddress) bool {
 	return !pod.isMigratingGuest() && slices.ContainsFunc(static, func(s StaticAddress) bool { return s.Binding })
 }
 
-func (c *StaticAddress) ipVersion() int64 { return ipVersionOf(c.Addr) }
+func (c *StaticAddress) ipVersion() int64 { return IPVersionOf(c.Addr) }
 
-func ipVersionOf(addr netip.Addr) int64 {
+// IPVersionOf returns 4 or 6, as in a pool's spec.ipVersion.
+func IPVersionOf(addr netip.Addr) int64 {
 	if addr.Is4() {
 		return 4
 	}
@@ -90,7 +91,7 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	}
 	var choices []StaticAddress
 	for _, version := range []int64{4, 6} {
-		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return ipVersionOf(a) != version })
+		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return IPVersionOf(a) != version })
 		addr, reason := addressForOrdinal(in.Pod, of)
 		if reason != "" {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}
@@ -236,9 +237,9 @@ func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
 func toStaticAddressPerIPVersion(source string, addrs []netip.Addr) ([]StaticAddress, error) {
 	var choices []StaticAddress
 	for _, addr := range addrs {
-		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.ipVersion() == ipVersionOf(addr) }) {
+		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.ipVersion() == IPVersionOf(addr) }) {
 			return nil, &InputError{Where: source, Reason: fmt.Sprintf(
-				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", ipVersionOf(addr), AddressesAnnotation)}
+				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", IPVersionOf(addr), AddressesAnnotation)}
 		}
 		choices = append(choices, StaticAddress{Addr: addr, From: source})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 // ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
@@ -77,7 +78,7 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, ho
 		return !slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return a.standsInFor(has.Address, version) })
 	}
 	for _, addr := range a.Asks {
-		if holder, taken := holders[addr]; taken && needs(ipVersionOf(addr)) {
+		if holder, taken := holders[addr]; taken && needs(selection.IPVersionOf(addr)) {
 			a.fail("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
 			return
 		}

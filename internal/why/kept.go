@@ -20,7 +20,7 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 	}
 	works, blocks := map[int64]*CurrentAddress{}, map[int64]error{}
 	for _, k := range kept {
-		switch v, version := a.judgeKeptAddress(k), ipVersionOf(k.Addr); {
+		switch v, version := a.judgeKeptAddress(k), selection.IPVersionOf(k.Addr); {
 		case a.input != nil && a.keeping.DeclinesKeptAddresses(a.input.Pod) && k.Interface == a.Name:
 			a.freed = append(a.freed, k.Pool)
 			lose(k, "the pod keeps no address of an earlier pod")
@@ -54,7 +54,7 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 // standsInFor reports whether an interface that keeps an address gets no new one of an IP version. That also holds
 // for the other version, if the interface has pools only for that one.
 func (a *InterfacePoolChoice) standsInFor(kept netip.Addr, version int64) bool {
-	return ipVersionOf(kept) == version || !a.hasPools(ipVersionOf(kept))
+	return selection.IPVersionOf(kept) == version || !a.hasPools(selection.IPVersionOf(kept))
 }
 
 func (a *InterfacePoolChoice) hasPools(ipVersion int64) bool {

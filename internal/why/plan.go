@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -125,7 +126,7 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 		byInterface, counted := map[string]*demand{}, map[[2]string]bool{}
 		for _, row := range rows {
 			pools := row.usablePools(p.inputs.Pools, version)
-			isStatic := slices.ContainsFunc(row.Asks, func(a netip.Addr) bool { return ipVersionOf(a) == version })
+			isStatic := slices.ContainsFunc(row.Asks, func(a netip.Addr) bool { return selection.IPVersionOf(a) == version })
 			if row.Error != "" || len(pools) == 0 || isStatic || p.hasIPAMClaimAddresses(row) {
 				continue
 			}
@@ -138,7 +139,7 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 			for pod, addresses := range w.Existing {
 				for _, a := range addresses {
 					had := [2]string{pod, a.Interface}
-					serves := ipVersionOf(a.Addr) == version || row.inherits() && row.standsInFor(a.Addr, version)
+					serves := selection.IPVersionOf(a.Addr) == version || row.inherits() && row.standsInFor(a.Addr, version)
 					if !counted[had] && serves && p.keepsAddress(row, a) {
 						counted[had], d.count = true, max(d.count-1, 0)
 					}
@@ -150,13 +151,6 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 
 func (p *Plan) hasIPAMClaimAddresses(row *plannedInterface) bool {
 	return len(p.inputs.Resources[row.workload.Pods[0]].IPAMClaims[row.Name].IPs) > 0
-}
-
-func ipVersionOf(addr netip.Addr) int64 {
-	if addr.Is4() {
-		return 4
-	}
-	return 6
 }
 
 // rowsByStaticAddress returns, for each static address, the interfaces that ask for it.
@@ -201,7 +195,7 @@ func (p *Plan) ScarcePools() map[string]bool {
 }
 
 func (p *Plan) poolOfStaticAddress(row *plannedInterface, addr netip.Addr) string {
-	return row.usablePools(p.inputs.Pools, ipVersionOf(addr))[0]
+	return row.usablePools(p.inputs.Pools, selection.IPVersionOf(addr))[0]
 }
 
 // Judge returns the explanations, with an error for each interface that would get no address. The map obstacles

@@ -124,15 +124,12 @@ func (r *Recorder) catchUpWithJournal(entries []lease.Entry) {
 	for _, addr := range slices.SortedFunc(maps.Keys(journal), netip.Addr.Compare) {
 		e, a := journal[addr], r.open[addr]
 		wasInUse := a != nil && !a.suspended
-		if wasInUse != isInUse(&e) || r.hasOtherHolder(&e) {
+		if wasInUse != e.InUse() || r.hasOtherHolder(&e) {
 			r.completeSince = r.now() // The file lacks this change, so it may lack whole assignments too.
 		}
 		r.applyEntry(&e, true)
 	}
 }
-
-// isInUse reports whether a sandbox has the entry's address.
-func isInUse(e *lease.Entry) bool { return e.State == lease.Assigned && !e.Prepared() }
 
 // hasOtherHolder reports whether the entry's address has an open assignment to another pod or interface.
 func (r *Recorder) hasOtherHolder(e *lease.Entry) bool {
@@ -163,7 +160,7 @@ func (r *Recorder) applyEntry(e *lease.Entry, late bool) {
 	a, otherHolder := r.open[e.Addr], r.hasOtherHolder(e)
 	switch {
 	case a == nil:
-	case isInUse(e) && !otherHolder:
+	case e.InUse() && !otherHolder:
 		a.entry = *e
 		if a.suspended {
 			a.suspended, a.Until, a.Reason = false, time.Time{}, ""
@@ -184,7 +181,7 @@ func (r *Recorder) applyEntry(e *lease.Entry, late bool) {
 			r.endAssignment(a)
 		}
 	}
-	if isInUse(e) {
+	if e.InUse() {
 		r.beginAssignment(e, late)
 	}
 }
