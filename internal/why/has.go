@@ -66,6 +66,11 @@ func (p PoolsByName) IsExhausted(name string) bool {
 	return hasNone || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
 }
 
+func (p PoolsByName) offers(name string, addr netip.Addr) bool {
+	pool, ok := p[name]
+	return ok && pool.Spec.Has(addr)
+}
+
 // SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
 // address now. That happens if a static address that it requests is taken, or if all its pools of one IP
 // version are exhausted. The map holders describes who has each taken address. Record the interface's current
@@ -83,7 +88,9 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, ho
 			return
 		}
 	}
-	staysExhausted := func(pool string) bool { return pools.IsExhausted(pool) && !slices.Contains(a.freed, pool) }
+	staysExhausted := func(pool string) bool {
+		return pools.IsExhausted(pool) && !slices.ContainsFunc(a.freed, pools[pool].Spec.Has)
+	}
 	for _, version := range []int64{4, 6} {
 		if needs(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
 			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))

@@ -21,8 +21,8 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 	works, blocks := map[int64]*CurrentAddress{}, map[int64]error{}
 	for _, k := range kept {
 		switch v, version := a.judgeKeptAddress(k), selection.IPVersionOf(k.Addr); {
-		case a.input != nil && a.keeping.DeclinesKeptAddresses(a.input.Pod) && k.Interface == a.Name:
-			a.freed = append(a.freed, k.Pool)
+		case a.frees(k):
+			a.freed = append(a.freed, k.Addr)
 			lose(k, "the pod keeps no address of an earlier pod")
 		case v.Blocks != nil:
 			blocks[version] = v.Blocks
@@ -86,6 +86,11 @@ func (a *InterfacePoolChoice) inherits() bool {
 		return false
 	}
 	return a.input.Decoded.Identity.Sticky || a.keeping.KeepsAddressesIfNameDoes(a.input.Pod)
+}
+
+// frees reports whether a kept address of the interface is released, because the pod declines it.
+func (a *InterfacePoolChoice) frees(kept CurrentAddress) bool {
+	return a.input != nil && kept.Interface == a.Name && a.keeping.DeclinesKeptAddresses(a.input.Pod)
 }
 
 // judgeKeptAddress returns the agent's verdict on a kept address. Of several nodes, one on which the address works

@@ -62,6 +62,10 @@ func TestPodThatOptsOutOfKeepingFreesAnAddressOfItsFullPool(t *testing.T) {
 	if got := explainOn(t, "b", c, w); !strings.Contains(got.Error, "exhausted") {
 		t.Errorf("on the node of another full pool: %+v", got)
 	}
+	c.Pools["a"].Spec.IPs = v2beta1.Ranges{"10.0.0.2"}
+	if got := explainOn(t, "a", c, w); !strings.Contains(got.Error, "exhausted") {
+		t.Errorf("after the address has left its pool: %+v", got)
+	}
 }
 
 func TestRequiredAddressStopsNoPodThatKeepsAnotherForItsNode(t *testing.T) {

@@ -112,6 +112,8 @@ func (p *Plan) keepsAddress(row *plannedInterface, a CurrentAddress) bool {
 		return row.judgeOnNode(a, nil).Match != lease.NoMatch // To try each node for each replica would take too long.
 	case a.Kept != nil && row.inherits():
 		return row.judgeKeptAddress(a).Match != lease.NoMatch
+	case a.Kept != nil && !(row.frees(a) && p.inputs.Pools.offers(a.Pool, a.Addr)):
+		return false
 	case a.Interface != row.Name, asksForAnother:
 		return false
 	}

@@ -91,8 +91,8 @@ type InterfacePoolChoice struct {
 	// candidates are the nodes to which the explanation applies, and masters are the links that the network needs there.
 	candidates []*corev1.Node
 	masters    []string
-	// freed names the pools of the kept addresses that are released before the pod starts.
-	freed []string
+	// freed lists the kept addresses that are released before the pod starts.
+	freed []netip.Addr
 }
 
 // CandidatePool is a candidate pool for an interface.

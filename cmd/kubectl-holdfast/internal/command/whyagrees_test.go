@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -65,7 +67,7 @@ func podChanges() map[string]podChange {
 		"only IPv6":             names(`{"ipv6": ["six"]}`),
 		"invalid JSON":          names(`{`),
 		"a required address":    names(`{"ipv4": ["OWN", "other"]}`, selection.NodeAffinityAnnotation, selection.AffinityRequired),
-		"no keeping":            names(`{"ipv4": ["OWN", "other"]}`, identity.KeepAnnotation, "false"),
+		"no keeping":            names(`{"ipv4": ["OWN"]}`, identity.KeepAnnotation, "false"),
 		"its kept address":      asks(func(s *situation) string { return cmp.Or(s.kept, s.static) }),
 		"another address":       asks(func(s *situation) string { return s.static }),
 		"an IPv6 address":       asks(func(s *situation) string { return "fd00:155::2:" + s.set[1:] }),
@@ -76,10 +78,11 @@ func podChanges() map[string]podChange {
 	}
 }
 
-// The test tries each change of a pool with each change of a pod, for a first pod, a restart and a move.
+// The test tries each change of a pool with each change of a pod, for a first pod, a restart and a move. Without
+// LONG=yes, it tries a third of these situations, in which any two of the three choices still meet.
 func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it starts hundreds of pods")
+		t.Skip("it starts over a hundred pods")
 	}
 	c := newCluster(t, "foretells")
 	here, there := c.node("foretells-here"), c.node("foretells-there")
@@ -97,6 +100,10 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	c.runs(taker.Name, there.add(cni.Pod{Namespace: c.namespace, Name: taker.Name, UID: string(taker.UID)}))
 	c.pool("full", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64"})
 
+	ofPods, pasts := podChanges(), []struct {
+		name string
+		on   *node
+	}{{"first pod", nil}, {"restart", here}, {"move", there}}
 	var all []*situation
 	for n, change := range []string{
 		`{}`, `{"disable": true}`, `{"nodeName": ["foretells-there"]}`, `{"namespaceName": ["other"]}`,
@@ -105,16 +112,19 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 		drawn, static := fmt.Sprint("drawn-", n), fmt.Sprint("static-", n)
 		pool(drawn, 2*n)
 		pool(static, 2*n+1)
-		for past, on := range map[string]*node{"first pod": nil, "restart": here, "move": there} {
-			for name, ofPod := range podChanges() {
+		for i, name := range slices.Sorted(maps.Keys(ofPods)) {
+			for j, past := range pasts {
+				if os.Getenv("LONG") == "" && (n+i)%len(pasts) != j {
+					continue
+				}
 				s := &situation{
-					set: fmt.Sprint("s", len(all)), description: fmt.Sprintf("%s with %s, after the pool's change %s", past, name, change),
-					pool: drawn, static: fmt.Sprintf("10.155.%d.%d", 2*n+1, len(all)%256), change: ofPod, answers: map[string]string{},
+					set: fmt.Sprint("s", len(all)), description: fmt.Sprintf("%s with %s, after the pool's change %s", past.name, name, change),
+					pool: drawn, static: fmt.Sprintf("10.155.%d.%d", 2*n+1, len(all)%256), change: ofPods[name], answers: map[string]string{},
 				}
 				all = append(all, s)
 				c.statefulSet(s.set, 1)
-				if c.namePools(s.set, `{"ipv4": ["`+drawn+`"]}`); on != nil {
-					earlier := on.startMember(s.set + "-0")
+				if c.namePools(s.set, `{"ipv4": ["`+drawn+`"]}`); past.on != nil {
+					earlier := past.on.startMember(s.set + "-0")
 					earlier.evict()
 					s.kept = earlier.addrs[0]
 				}
