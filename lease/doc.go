@@ -529,7 +529,8 @@
 //     under way. The fencer reads the block before the Node, so it either sees that the
 //     node is back or fails with a conflict. An agent that cannot read its replaced Node still answers the next sandbox
 //     of a pod from its journal. The fencer therefore pins the addresses of a pod without a sandbox to that pod. It
-//     cannot if the pod's endpoint was never written.
+//     cannot if the pod's endpoint was never written. It also leaves the lease of a pinned address that the endpoint of a
+//     running pod lists for a network which the pod lacks, because only a tenant's annotation says that it lacks it.
 //   - That a pinned address is leased to the node of its pod. A take-over that is
 //     under way when its pod goes may land after a later pod of the identity has
 //     confirmed the address on the earlier node. The pin keeps the address from all

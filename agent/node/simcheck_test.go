@@ -418,6 +418,11 @@ func (h *sim) podsNamed(identity string) (pods []*simPod) {
 	return pods
 }
 
+// mayLackNetworks reports whether a pod may have started without networks of its template, whose addresses it keeps.
+func (h *sim) mayLackNetworks(p *simPod) bool {
+	return p.stranded || h.plays.group && len(p.networks.further()) == 0
+}
+
 // checkNeeded fails if an identity keeps an address although its pod runs without it.
 func (h *sim) checkNeeded(pin lease.Pin) {
 	pods := slices.DeleteFunc(h.podsNamed(pin.Identity.Pod), func(p *simPod) bool { return p.finished })
@@ -425,8 +430,7 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 		return
 	}
 	p := pods[0]
-	mayLackNetworks := p.stranded || h.plays.group && len(p.networks.further()) == 0
-	if !p.sandbox.whole(p) || p.leaving || mayLackNetworks || p.uses(pin.Addr) || !h.wanted(p.identity()) {
+	if !p.sandbox.whole(p) || p.leaving || h.mayLackNetworks(p) || p.uses(pin.Addr) || !h.wanted(p.identity()) {
 		return
 	}
 	lostStatus := h.setBacks > 0 && len(cluster.NetworkStatus(h.objectOf(p))) == 0 && len(p.networks.annotations("")) > 0

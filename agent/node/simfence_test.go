@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -35,6 +37,28 @@ func TestScenarioOfReplacedNode(t *testing.T) {
 			h.serve()
 			h.expect(p.sandbox.whole(p), "the next agent starts the pod")
 		}),
+		"AddressOfAMissingGroupNetworkStaysLeasedUntilItsPodEnds": {plays: simFeatures{group: true}, script: func(h *sim) {
+			p, n := h.createWeb(simTemplate{simFirst: simNet(), "net1": simStorage()}), h.nodeNamed("a")
+			h.runOn("a", p)
+			kept, earlier := p.sandbox.addrs["net1"][0], n.uid(h)
+			isLeasedToEarlierNode := func() bool {
+				b := h.blocksByPrefix()[lease.BlockOf(kept)]
+				return b.LeasedTo(earlier).Has(lease.Offset(kept))
+			}
+			p = h.deletePod(p)
+			p.attach(simTemplate{simFirst: simNet()})
+			p.stranded = true
+			h.update(p, func(pod *corev1.Pod) { pod.Annotations = p.networks.annotations("") })
+			h.api.Remove("nodes", n.name)
+			h.crash(n)
+			h.runOn("a", p)
+			h.pause(2 * h.config.HoldDown.Duration)
+			h.expect(isLeasedToEarlierNode(), "the endpoint of the running pod keeps the lease")
+			h.checkUnhindered()
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(p.uses(kept) && !isLeasedToEarlierNode(), "the next pod takes the address along")
+		}},
 		"AddressIsReleasedWithThePod": afterTheHoldDown(func(h *sim, p *simPod) {
 			h.removePod(p)
 			h.settle()

@@ -127,7 +127,7 @@ func (h *sim) isShared(n *simNode) bool {
 }
 
 // mayStayLeased reports whether an address may still be leased to a Node that is no more. After the hold-down, that
-// takes a pod on its successor which has the address, or of which nothing tells all that it has. A pod of the tenant
+// takes a pod on its successor which has or keeps the address, or of which nothing tells all that it has. A pod of the tenant
 // can name any address that is open to it, and a pod from a backup names its earlier one until Multus replaces that.
 func (h *sim) mayStayLeased(lessee lease.Node, addr netip.Addr) bool {
 	n := h.nodeNamed(lessee.Name)
@@ -141,7 +141,8 @@ func (h *sim) mayStayLeased(lessee lease.Node, addr netip.Addr) bool {
 		p := h.pods[name]
 		isFromThen := p.sandbox != nil && p.sandbox.nodeUID == lessee.UID
 		isUnknown := !p.sandbox.whole(p) || p.withoutMultus // No object has the addresses of its networks.
-		return p.node == n && !p.hostile() && (isFromThen || p.ranWith[addr] || h.namesCopy(p, addr) || isUnknown || h.mayLose(p))
+		keepsIt := h.mayLackNetworks(p) && h.pinAt(addr).Holder().Key() == p.namespace+"/"+p.identity()
+		return p.node == n && !p.hostile() && (isFromThen || p.ranWith[addr] || keepsIt || h.namesCopy(p, addr) || isUnknown || h.mayLose(p))
 	}
 	return h.allows(leasesHeldDown, time.Since(n.registered) < h.config.HoldDown.Duration+time.Minute) ||
 		h.allows(podKeepsLostNodesLeases, isTenantThere || slices.ContainsFunc(h.names(), mayHaveIt))
