@@ -60,6 +60,7 @@ type roles struct {
 	kube   kubernetes.Interface
 	kinds  *crds.Clients
 	store  *cluster.Client
+	nodes  []*roleAgent
 	// used has the rights that nodes' agents have used, as "verb resource".
 	used sync.Map
 }
@@ -198,6 +199,7 @@ func (r *roles) node(t *testing.T, name string) *roleAgent {
 	}
 	a := r.start(t, Options{Role: RoleNode, NodeName: name, PodName: "holdfast-" + name, WebhookAddress: apitest.FreeAddress(t)})
 	a.ready(t)
+	r.nodes = append(r.nodes, a)
 	return a
 }
 
@@ -211,6 +213,7 @@ func (a *roleAgent) ready(t *testing.T) {
 	})
 }
 
+// pool creates a pool, and waits until the agents of all nodes know it.
 func (r *roles) pool(t *testing.T, name, subnet string) {
 	t.Helper()
 	first := netip.MustParsePrefix(subnet).Addr().Next()
@@ -220,6 +223,23 @@ func (r *roles) pool(t *testing.T, name, subnet string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, on := range r.nodes {
+		r.awaitPool(t, on, name)
+	}
+}
+
+// awaitPool repeats an ADD until the agent refuses it because of what the pool contains. No address is leased by that.
+func (r *roles) awaitPool(t *testing.T, on *roleAgent, pool string) {
+	t.Helper()
+	at := r.pod(t, on, "awaits-"+pool+"-on-"+on.options.NodeName, pool, false)
+	apitest.Eventually(t, func() string {
+		_, err := on.Add(t.Context(), cni.AddRequest{Attachment: at, Network: "net", Chosen: []netip.Addr{netip.MustParseAddr("192.0.2.1")}})
+		if err == nil || !strings.Contains(err.Error(), "pool "+pool+" does not have it") {
+			return fmt.Sprintf("the ADD of pod %s ends with %v", at.Pod.Name, err)
+		}
+		return ""
+	})
+	r.deletePod(t, at.Pod.Name)
 }
 
 // pod creates a pod on the node of an agent, of the StatefulSet of its name if sticky.
