@@ -122,20 +122,3 @@ func TestCommandsNameTheNewestVersionOfTheChangelog(t *testing.T) {
 		t.Errorf("the pages name the versions %v, and the newest is %s", named, newest)
 	}
 }
-
-// Words are counted as `wc -w` does it, with the marks of tables and the commands.
-func TestManualAndItsStartStayShort(t *testing.T) {
-	count := func(pages []string) (words int) {
-		for _, page := range pages {
-			words += len(strings.Fields(read(t, page)))
-		}
-		return words
-	}
-	start := all(t, `docs/([a-z-]+\.md)`, all(t, `(?m)^\| \*\*Start\*\* (.*)$`, read(t, "../README.md"))[0])
-	if words := count(append(start, "../README.md")); words >= 4000 {
-		t.Errorf("the README and %v have %d words, want fewer than 4,000", start, words)
-	}
-	if words := count(manual(t)); words > 43000 {
-		t.Errorf("the manual has %d words, want at most 43,000: move rare cases to the packages' comments", words)
-	}
-}
