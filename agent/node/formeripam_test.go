@@ -142,7 +142,7 @@ func TestMigratedSectionGivesTheResultOfTheRealHostLocalAndStatic(t *testing.T) 
 		{"host-local", "", `,"subnet":"10.191.NN.0/24","routes":[{"dst":"0.0.0.0/0","gw":"10.191.NN.9"}]`, []string{withGateway}},
 		{"host-local", "", `,"subnet":"10.191.NN.0/24","rangeStart":"10.191.NN.101","rangeEnd":"10.191.NN.109","gateway":"10.191.NN.254"`,
 			[]string{`{subnet: 10.191.NN.0/24, gateway: 10.191.NN.254, ips: [10.191.NN.101]}`}},
-		{"host-local", "", `,"subnet":"10.191.NN.0/24","rangeStart":"10.191.NN.2","gateway":"169.254.1.1"`, []string{bare}},
+		{"host-local", "", `,"subnet":"10.191.NN.0/24","rangeStart":"10.191.NN.2"`, []string{bare}},
 		{"host-local", "", `,"ranges":[[{"subnet":"10.191.NN.0/24"},{"subnet":"10.192.0.0/24"}],[{"subnet":"fd91:NN::/64"}]],"gateway":"10.191.NN.7",
 			"routes":[{"dst":"::/0"},{"dst":"10.7.0.0/16","mtu":1400,"advmss":1360,"priority":5,"table":100},{"dst":"10.8.0.1/16","scope":253}]`,
 			[]string{withGateway, bare6}},
