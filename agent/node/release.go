@@ -69,8 +69,8 @@ func (a *Agent) endIPConflictQuarantine(q *cni.ReleaseRequest) (*cni.ReleaseResu
 	return result, nil
 }
 
-// releaseAssignedAddressIfLeaked releases the address of a pod that does not exist or has finished, under the same
-// conditions as [Agent.releaseLeakedAddresses].
+// releaseAssignedAddressIfLeaked releases all addresses of a pod that does not exist or has finished, and whose
+// sandboxes are gone. [Agent.releaseLeakedAddresses] would do the same at its next check.
 func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
 	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
 	pod, err := a.fetchPod(ctx, e)
@@ -93,7 +93,7 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 		return &cni.ReleaseResult{Reason: fmt.Sprintf(
 			"pod %s is gone or has finished, but its sandbox still has a network namespace on node %s. End it there with: crictl stopp %s",
 			name, a.node.Name, strings.Join(seen.present, " "))}, nil
-	case !seen.allGone() && q.DryRun:
+	case !seen.allGone():
 		return a.releaseRefusalForUnknownSandbox(name), nil
 	case !q.DryRun:
 		defer a.explainReleasesOfPod(assignment.ByCommand, uid)()
@@ -104,7 +104,13 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 			return a.releaseRefusalForUnknownSandbox(name), nil
 		}
 	}
-	return &cni.ReleaseResult{Released: true, Reason: "pod " + name + ", which had it, is gone or has finished"}, nil
+	reason := "pod " + name + ", which had it, is gone or has finished"
+	for _, other := range entries {
+		if other.Addr != q.Address {
+			reason += ", and " + other.Addr.String() + " goes with it"
+		}
+	}
+	return &cni.ReleaseResult{Released: true, Reason: reason}, nil
 }
 
 // releaseRefusalForUnknownSandbox returns the response for a pod whose sandboxes may or may not still exist.
