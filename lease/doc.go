@@ -169,6 +169,9 @@
 // and the collector then removes the pin. An ADD knows the networks of other interfaces only by name. So it leaves
 // an address to the interface that has its network's name, also if that network has moved to another link.
 //
+// Each IP family is decided by itself. An ADD succeeds only with a kept or a new address in each family that it asks
+// for, so a pod waits rather than lose an address that nothing can replace ([Pool.Unusable]).
+//
 // An endpoint keeps no address that its pod has lost. The agent of the pod removes an address that neither
 // the journal nor the block keeps for that pod. No ADD waits for this write, so a reader that sends traffic to
 // an endpoint's addresses checks their blocks too.
@@ -490,8 +493,9 @@
 //     address again. Journal and lease keep the address for the pod, and [Lessee.Reaffirm] pins it again,
 //     unless the pod ends first, or a pod on another node asks for that static address first.
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
-//     status, or from an endpoint of an earlier release. It stays on its interface. An address
-//     that was placed ahead lacks the node's link until its endpoint is written again.
+//     status, or from an endpoint of an earlier release. It stays on its interface if a pool of that interface has its
+//     subnet, even if that is another link now. An address that was placed ahead lacks the node's link until its
+//     endpoint is written again.
 //   - An address from another IPAM that only an annotation reports. Its tenant can hide it from the
 //     survey, and it does not count in a pool that is closed to the pod's namespace. An address
 //     that the survey has pinned to a starting pod stays so until that pod runs or ends.
@@ -591,9 +595,8 @@
 //
 //   - If a bare pod on another node was called db-0, a new StatefulSet's db-0 waits until the old pod's SpiderEndpoint
 //     has been garbage-collected.
-//   - If the pools of one IP version are deleted or disabled, a StatefulSet's pod starts with the kept addresses alone.
-//   - A kept address does not record its network if its node has lost the journal, its pod never started, or a restore
-//     of etcd has brought back only its pin. It stays on its interface until the pod is renumbered.
+//   - A kept address does not record its network's link if its pod never started. If that network then moves to
+//     another link and subnet, the address stays until the pod is renumbered.
 //   - An agent may give a pod an address at the moment when its automatic pool drops it. The address returns to the
 //     pool within seconds, unless another pool has got it meanwhile. It still belongs to only one pod.
 //

@@ -136,6 +136,9 @@ type Pool struct {
 	// Until then the node leases no address of the pool, and pins none to a new StatefulSet pod or virtual
 	// machine ([ErrUnsurveyed]).
 	Unsurveyed bool
+	// Unusable is set in an empty pool that stands for a family in which the pod can get no new address. Unless an
+	// address of that family is pinned for the pod, a [Request.Sticky] request fails with this error.
+	Unusable error
 	// Detail returns the pool, gateway and routes to store with an address of this pool ([Entry.Detail]).
 	Detail func(netip.Addr) json.RawMessage
 }

@@ -136,7 +136,7 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 		var found []Entry
 		var left [][]Pool
 		found, left, err = l.findPinnedAddrs(ctx, r, missing)
-		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen {
+		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen && !l.hadAddrOfFamilies(r, missing) {
 			// A pod whose pinned addresses are all in other IP families keeps them, and gets no new ones.
 			if found, _, err = l.findPinnedAddrs(ctx, r, catchAllPoolsPerFamily()); len(found) > 0 {
 				left = nil
@@ -161,6 +161,17 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 		}
 	}
 	return nil, err
+}
+
+// hadAddrOfFamilies reports whether the endpoint that the request has read lists an address of these families for
+// its interface.
+func (l *Lessee) hadAddrOfFamilies(r *Request, families [][]Pool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ep := l.placements.endpoints[r.Owner.PodUID]
+	return slices.ContainsFunc(ep.Of(r.Owner.Interface), func(a EndpointAddress) bool {
+		return slices.ContainsFunc(families, func(pools []Pool) bool { return isFamilyOfPools(pools, a.Addr) })
+	})
 }
 
 // findPinnedAddrs reserves and returns the addresses that are already pinned for the request's pod. left holds the

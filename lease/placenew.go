@@ -18,6 +18,11 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 	if err := l.checkNoRequiredAddrIsReplaced(ctx, r, families); err != nil {
 		return nil, err
 	}
+	for _, pools := range families {
+		if err := pools[0].Unusable; err != nil {
+			return nil, err
+		}
+	}
 	picked, err := l.pickAddrsToPin(ctx, r, families)
 	if err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry,
 			entries, err = a.resumeWithoutPools(ctx, x)
 		default:
 			w.beginAttempt(&x.request)
-			entries, err = a.lessee.Acquire(ctx, x.request)
+			entries, err = a.lessee.Acquire(ctx, x.requestForAllVersions())
 		}
 		if err == nil {
 			return entries, nil
@@ -64,8 +64,8 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry,
 	}
 }
 
-// resumeWithoutPools serves an interface whose pools are disabled, deleted or misspelled. It can get only the
-// addresses that are kept for it.
+// resumeWithoutPools serves an interface whose annotations are invalid, or name no pool. It can get only the
+// addresses that are kept for it, and waits rather than lose one of them.
 func (a *Agent) resumeWithoutPools(ctx context.Context, x *addition) ([]lease.Entry, error) {
 	if !x.request.Sticky || x.in.Renumbering.Replacing {
 		return nil, x.poolsErr

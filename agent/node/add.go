@@ -152,16 +152,20 @@ func (a *Agent) checkPodMayUseNetwork(pod *selection.Pod, ifname string) error {
 	return nil
 }
 
-// selectPools selects the pools for an interface of a pod. If no pool fits, the error is a [cni.Error], unless
-// the pod only has to wait for its automatic pool.
-func (a *Agent) selectPools(in *selection.Input, q *cni.AddRequest) (selection.SelectedPools, error) {
-	selected, err := selection.Select(*in)
+// selectPools selects the pools for an interface. If no pool fits, the error is a [cni.Error], unless the pod only
+// has to wait for its automatic pool. An interface that keeps its addresses may need no pool for an IP version.
+func (x *addition) selectPools() (selection.SelectedPools, error) {
+	choose := selection.Select
+	if x.bare.Sticky {
+		choose = selection.SelectByVersion
+	}
+	selected, err := choose(x.in)
 	if _, isAwaited := errors.AsType[*selection.AwaitedPoolError](err); isAwaited {
 		return selection.SelectedPools{}, err
 	}
 	if err != nil {
 		return selection.SelectedPools{}, invalidConfigError(err)
 	}
-	selected.CleanGateway = selected.CleanGateway || q.CleanGateway
+	selected.CleanGateway = selected.CleanGateway || x.q.CleanGateway
 	return selected, nil
 }

@@ -208,8 +208,9 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.encodedGatewayAndRoutes,
 		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
-		Now: a.Now, Log: a.Log, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
+		Now: a.Now, Log: a.Log, Events: a.Events, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
 	})
+	a.endpointView.OnUpdate = a.endpoints.ReportReleasedAddresses
 	a.network = routing.New(routing.Config{
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,

@@ -51,8 +51,11 @@ func (x *addition) judgeKeptAddresses() {
 		return refusal == ""
 	}
 	x.request.MustKeep = func(k lease.Kept) error {
-		if err := heir.Judge(decode(k, selection.Moved)).Blocks; err != nil {
-			return invalidConfigError(err)
+		switch v := heir.Judge(decode(k, selection.Moved)); {
+		case v.Blocks != nil:
+			return invalidConfigError(v.Blocks)
+		case v.Loss != "":
+			return x.poolsErr // Without pools, no other address can take its place.
 		}
 		return nil
 	}

@@ -102,7 +102,7 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 		if err != nil {
 			continue
 		}
-		if pool := poolOf(e.Addr, stored.Pool); !s.podRequestAllowsPool(pool, e.Addr.Is4()) {
+		if pool := poolOf(e.Addr, stored.Pool); !s.podRequestAllowsPool(pool, selection.IPVersionOf(e.Addr)) {
 			texts, kept = append(texts, fmt.Sprintf("%s of pool %s", e.Addr, pool)), append(kept, e.Addr)
 		}
 	}
@@ -117,13 +117,10 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 // podRequestAllowsPool reports whether an address of the pool agrees with the pod's request. It does if the
 // pod names that pool. It also does if the pod names no pool at all, as with default pools and static
 // addresses. An annotation that lists pools of only one IP version allows no pool of the other version.
-func (s *assignmentOutcome) podRequestAllowsPool(pool string, is4 bool) bool {
-	named := s.selected.IPv6
-	if is4 {
-		named = s.selected.IPv4
-	}
-	return s.selected.Default || len(s.selected.Chosen) > 0 || len(s.selected.IPv4)+len(s.selected.IPv6) == 0 ||
-		slices.ContainsFunc(named, func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
+func (s *assignmentOutcome) podRequestAllowsPool(pool string, version int64) bool {
+	asksForAny := s.selected.AsksFor(4) || s.selected.AsksFor(6)
+	return s.selected.Default || len(s.selected.Chosen) > 0 || s.selected.IsUnserved(version) || !asksForAny ||
+		slices.ContainsFunc(s.selected.Of(version), func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
 		slices.ContainsFunc(s.selected.Refused, func(r selection.PoolRefusal) bool { return r.Pool == pool })
 }
 

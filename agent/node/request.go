@@ -3,6 +3,9 @@ package node
 import (
 	"encoding/json"
 	"net/netip"
+	"slices"
+
+	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -69,7 +72,7 @@ func (a *Agent) buildRequest(x *addition) {
 	r.Renew = func(_ netip.Addr, stored json.RawMessage) json.RawMessage {
 		return cluster.WithUse(stored, use)
 	}
-	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
+	if x.selected, x.poolsErr = x.selectPools(); x.poolsErr == nil {
 		x.poolsErr = a.addPoolsToRequest(x, use)
 	}
 	if r.Match = nil; r.Sticky {
@@ -104,4 +107,14 @@ func (a *Agent) addPoolsToRequest(x *addition, use cluster.AddressUse) (err erro
 		pools = pools[len(family):]
 	}
 	return err
+}
+
+// requestForAllVersions returns the request with an unusable pool for each IP version that only a kept address can serve.
+func (x *addition) requestForAllVersions() lease.Request {
+	r := x.request
+	r.Families = slices.Clone(r.Families)
+	for _, u := range x.selected.Unserved {
+		r.Families = append(r.Families, []lease.Pool{{IPv6: u.Version == 6, Ranges: &netipx.IPSet{}, Unusable: invalidConfigError(u.Err)}})
+	}
+	return r
 }

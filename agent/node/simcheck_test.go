@@ -118,7 +118,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	h.checkChoice(p, ifname, got)
 	h.checkFilledClaim(p, ifname, addrs)
 	h.checkRestored(p, ifname, addrs)
-	if len(addrs) != p.families(ifname) && !p.hostile() && !h.allows(versionWithoutPool, p.sticky() && h.faults["pool edited"] > 0) {
+	if len(addrs) != p.families(ifname) && !p.hostile() {
 		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
 	if dranet.IsDRAInterfaceName(ifname) {

@@ -51,7 +51,6 @@ const (
 	endpointOfBarePodInTheWay simException = "endpoint-of-bare-pod-in-the-way: waits until the old pod's SpiderEndpoint has been garbage-collected"
 	poolLostWithItsController simException = "pool-lost-with-its-controller: ends at the moment when it takes the deletion of a pool back"
 	poolRefusedAfterTrial     simException = "pool-refused-after-trial: if the webhook misses the controller's dry run"
-	versionWithoutPool        simException = "version-without-pool: starts with the kept addresses alone"
 	keptWithoutItsNetwork     simException = "kept-without-its-network: does not record its network"
 	claimBrieflyUnpinned      simException = "claim-briefly-unpinned: while it moves an IPAMClaim's address"
 	listedUntilPodStarts      simException = "listed-until-pod-starts: may keep a released address until that pod starts"

@@ -41,7 +41,7 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.expect(e.Has(addr), "the endpoint is there before the first ADD")
 			h.runOn("b", h.pods[p.name])
 		}},
-		"AddressOfWhichARestoreBringsBackOnlyThePinStaysOnItsInterface": {plays: simFeatures{networks: true}, script: func(h *sim) {
+		"AddressOfWhichARestoreBringsBackOnlyThePinDoesNotStayInAnotherSubnet": {plays: simFeatures{networks: true}, script: func(h *sim) {
 			p := h.createWeb(inNet(false))
 			h.runOn("a", p)
 			addr, snapshot := p.addresses()[0], h.api.Version()
@@ -58,7 +58,7 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.recover()
 			h.round()
 			h.runOn("b", next)
-			h.expect(next.uses(addr), "nothing shows that the network has changed")
+			h.expect(!next.uses(addr), "the pod has an address of its new network")
 		}},
 		"StatefulSetsPodGetsNoAddressThatItsNetworkExcludes": {script: func(h *sim) {
 			h.restartWithItsAddressExcluded(h.createWeb(simTemplate{simFirst: simStorage()}))

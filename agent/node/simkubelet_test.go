@@ -121,7 +121,7 @@ func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 			ContainerID: container, Interface: ifname,
 			Pod: cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
 		},
-		Network: n.name, Link: n.link, Ranges: h.ranges, Chosen: h.ranges.Static(),
+		Network: n.name, Plugin: h.plugins[n.name], Link: n.link, Ranges: h.ranges, Chosen: h.ranges.Static(),
 	}
 	if q.DefaultIPv4Pools, q.DefaultIPv6Pools = p.pools(ifname); !p.named && h.random.IntN(2) == 0 {
 		slices.Reverse(q.DefaultIPv4Pools)

@@ -283,7 +283,7 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	if was, _ := cluster.DecodeAddressConfig(h.lastRecords[simRecorded{p.namespace, p.identity(), addr}]); !works && was.Network == n.name && was.Link == "" {
 		h.linkless[addr] = p.identity()
 	}
-	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity() || h.lostRecords()+h.faults["StatefulSet pod taken over"] > 0) {
+	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity()) {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }

@@ -79,7 +79,10 @@ func (h *sim) followDeletions() {
 		if isNoticed := p.leaving && p.node != nil; isNoticed || h.objectOf(p).DeletionTimestamp == nil {
 			continue
 		}
-		isLimited := func(n simNetwork) bool { return n == simEdge() || n == simRacks() || n == simRail() }
+		isLimited := func(n simNetwork) bool {
+			hasLimitedSix := p.v6 && n.pool6 != "" && len(h.pool(n.pool6).Spec.NodeName) > 0
+			return n == simEdge() || n == simRacks() || n == simRail() || hasLimitedSix
+		}
 		if !p.hostile() && !p.rehomed && !slices.ContainsFunc(slices.Collect(maps.Values(p.networks)), isLimited) {
 			h.fail("the controller has deleted %s, whose addresses work on all nodes", p.name)
 		}

@@ -113,6 +113,8 @@ type sim struct {
 	sets     []*simSet
 	plays    simFeatures
 	machines []*simMachine
+	// plugins has the main plugin of each network whose ADDs name one.
+	plugins map[string]string
 	// subnets is nil unless the run plays subnets.
 	subnets *simSubnets
 	// claimed has the claim that has an address.

@@ -120,7 +120,7 @@ type podInterface struct {
 	network Network
 	// isAnnotated is set if the pod's annotations show that this interface is meant to use pools.
 	isAnnotated bool
-	// selected is the zero value if no pool can be used, whatever the node is.
+	// selected has the pools that can be used on some node.
 	selected selection.SelectedPools
 	kept     []keptAddress
 	// heir is nil until a kept address is judged.
@@ -184,7 +184,7 @@ func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface 
 		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
 	}
 	if !i.hasExpired() && i.input.CheckNetwork(s.SharedNamespaces) == nil {
-		i.selected, _ = selection.Select(i.input) // The agent reports the error in an event on the pod.
+		i.selected, _ = selection.SelectByVersion(i.input) // The agent reports the error in an event on the pod.
 	}
 	return i
 }
@@ -226,19 +226,43 @@ func (i *podInterface) poolsByVersion() [][]*v2beta1.SpiderIPPool {
 	return slices.DeleteFunc([][]*v2beta1.SpiderIPPool{i.selected.IPv4, i.selected.IPv6}, func(pools []*v2beta1.SpiderIPPool) bool { return len(pools) == 0 })
 }
 
-// servingNodes returns the nodes on which the agent would give the interface an address.
+// servingNodes returns the nodes on which the agent would give the interface an address of each IP version.
 func (i *podInterface) servingNodes(in *Inputs) nodeSet {
 	nodes := allNodes()
-	for _, pools := range i.poolsByVersion() {
-		nodes = nodes.intersect(i.nodesOfPools(pools))
+	for _, version := range []int64{4, 6} {
+		if !i.selected.AsksFor(version) {
+			continue
+		}
+		kept := i.keptFor(version)
+		if serving := i.withNodesOfKept(in, i.nodesOfPools(i.selected.Of(version)), kept); len(serving) > 0 || !i.selected.IsUnserved(version) {
+			nodes = nodes.intersect(serving)
+		}
 	}
-	for _, k := range i.kept {
-		keptNodes, _ := i.nodesOfKeptAddress(k) // The agent serves a kept address even where no named pool works.
+	return nodes
+}
+
+// keptFor returns the kept addresses with which the interface needs no new one of an IP version. If its only address
+// is of a version that it does not ask for, it is content with that.
+func (i *podInterface) keptFor(version int64) []keptAddress {
+	if len(i.kept) == 1 && i.selected.AsksOnlyForOtherVersion(i.kept[0].Addr) {
+		return i.kept
+	}
+	return slices.DeleteFunc(slices.Clone(i.kept), func(k keptAddress) bool { return selection.IPVersionOf(k.Addr) != version })
+}
+
+// lacksPool reports whether the interface has neither a pool nor a kept address, at all or for one of its IP versions.
+func (i *podInterface) lacksPool() bool {
+	hasNothing := len(i.poolsByVersion())+len(i.kept) == 0
+	return hasNothing || slices.ContainsFunc(i.selected.Unserved, func(u selection.UnservedVersion) bool { return len(i.keptFor(u.Version)) == 0 })
+}
+
+// withNodesOfKept adds the nodes on which the agent would serve one of the kept addresses, even if no named pool works there.
+func (i *podInterface) withNodesOfKept(in *Inputs, nodes nodeSet, kept []keptAddress) nodeSet {
+	for _, k := range kept {
+		keptNodes, _ := i.nodesOfKeptAddress(k)
 		nodes = nodes.union(keptNodes)
-	}
-	// The agent checks a kept address's own pool only after a move, so a pod with a local volume can stay on a node
-	// that the pool has lost. Only such a node is named, because Karpenter ignores a pod that requires a name.
-	for _, k := range i.kept {
+		// The agent checks a kept address's own pool only after a move, so a pod with a local volume can stay on a node
+		// that the pool has lost. Only such a node is named, because Karpenter ignores a pod that requires a name.
 		if previous := in.Nodes[k.previousNode]; previous != nil && !nodes.has(previous) && in.wasUsedOnPreviousNode(k) {
 			nodes = nodes.union(nodesNamed(previous.Name))
 		}
@@ -294,9 +318,8 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		if pools := slices.Concat(i.selected.IPv4, i.selected.IPv6); len(pools) > 0 {
 			p.require(i.servingNodes(in), fmt.Sprintf("%s gets its address from %s", i.input.Interface, describePools(pools)))
 			p.pools = append(p.pools, pools...)
-		} else if len(i.kept) == 0 {
-			p.isIncomplete = true
 		}
+		p.isIncomplete = p.isIncomplete || i.lacksPool()
 	}
 	for _, i := range interfaces {
 		i.forEachKeptAddress(func(nodes nodeSet, reason string) { p.prefer(nodes, keptAddressWeight, reason) })

@@ -25,7 +25,12 @@ func (i *podInterface) applyRenumberRequests() {
 		}
 	}
 	// If no pool can replace the address, the agent falls back to it.
-	if selected, err := selection.Select(input); err == nil && len(remaining) < len(i.kept) {
+	selected, err := selection.SelectByVersion(input)
+	lacksReplacement := func(k keptAddress) bool {
+		remains := slices.ContainsFunc(remaining, func(o keptAddress) bool { return o.Addr == k.Addr })
+		return !remains && selected.IsUnserved(selection.IPVersionOf(k.Addr))
+	}
+	if err == nil && len(remaining) < len(i.kept) && !slices.ContainsFunc(i.kept, lacksReplacement) {
 		i.selected, i.kept = selected, remaining
 	}
 }

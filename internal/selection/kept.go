@@ -62,7 +62,7 @@ type Heir struct {
 	switchesPools bool
 }
 
-// NewHeir returns the Heir for an interface. selected is the zero value if no pool could be selected.
+// NewHeir returns the Heir for an interface. selected is the zero value if the selection has failed.
 func NewHeir(in *Input, selected *SelectedPools) *Heir {
 	in = in.withDecodedPod()
 	named, isNamed := in.NamedPools()
@@ -136,11 +136,7 @@ func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
 // needsOtherVersion reports whether the interface has to get a new address of its only IP version. Otherwise it
 // would be content with a kept address of the other version.
 func (h *Heir) needsOtherVersion(addr netip.Addr) bool {
-	own, other := h.selected.IPv4, h.selected.IPv6
-	if addr.Is6() {
-		own, other = other, own
-	}
-	if len(own) > 0 || len(other) == 0 {
+	if !h.selected.AsksOnlyForOtherVersion(addr) {
 		return false
 	}
 	return h.in.Renumbering.Replacing || h.in.Config.Ranges.CheckVersions(addr.Is4(), addr.Is6()) != nil
@@ -171,12 +167,14 @@ func (h *Heir) matchNetwork(k KeptAddress) Verdict {
 }
 
 // matchOwnAddress rates an address that this same interface had before. If no network was stored with the address,
-// the interface keeps it: nothing shows that the network has changed.
+// as with one from another IPAM, only the subnets of the interface's pools show whether it works here.
 func (h *Heir) matchOwnAddress(k KeptAddress, named bool) Verdict {
 	was, is := k.Network, h.in.Config
 	switch {
 	case was.Name == "" && named, was.Name == UnnamedNetwork && h.networkByInterface[h.in.Interface] == "", was.Name != "" && h.isSameNetwork(k, named):
 		return Verdict{Match: lease.SamePlace}
+	case was.Name == "" && len(h.pools) > 0 && !h.hasSubnetOf(k.Addr):
+		return Verdict{Loss: "its network was not recorded, and no pool of the interface has its subnet"}
 	case was.Name == "":
 		return Verdict{Match: lease.SameInterface}
 	case h.isOnOtherInterface(was):

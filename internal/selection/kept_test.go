@@ -56,7 +56,8 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "a card's address stays with the card", on: "dra:cards/0", was: lan, in: lan, pool: old},
 
 		{claim: "no record, and the same pool", on: "net1", was: unknown, in: lan, pool: old, want: lease.SamePlace},
-		{claim: "no record, and another pool", on: "net1", was: unknown, in: wan, pool: far, want: lease.SameInterface},
+		{claim: "no record, and another pool of its subnet", on: "net1", was: unknown, in: wan, pool: near, want: lease.SameInterface},
+		{claim: "no record, and another subnet", on: "net1", was: unknown, in: wan, pool: far, strays: true},
 		{claim: "no record, and the pool of an interface that is gone", on: "net2", was: unknown, in: lan, pool: old, want: lease.SameNetwork},
 		{claim: "no record, and the pool of an interface that stays", on: "net2", was: unknown, in: lan, pool: old, net2: "wan"},
 

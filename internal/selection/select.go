@@ -94,7 +94,7 @@ type Input struct {
 }
 
 // SelectedPools is the result of [Select]. It lists the pools of each IP version in the order in which to try
-// them. An IP version without pools was not requested.
+// them.
 type SelectedPools struct {
 	IPv4, IPv6 []*v2beta1.SpiderIPPool
 	// Chosen lists the static addresses that the interface requests, at most one per IP version. For a
@@ -115,6 +115,38 @@ type SelectedPools struct {
 	Default bool
 	// Refused are the pools that were named and cannot be used.
 	Refused []PoolRefusal
+	// Unserved lists the IP versions that the interface asks for, and in which it can get no new address. Only
+	// [SelectByVersion] sets it.
+	Unserved []UnservedVersion
+}
+
+// UnservedVersion is an IP version without a usable pool. Err says why, as an error of [Select] does.
+type UnservedVersion struct {
+	Version int64
+	Err     error
+}
+
+// Of returns the pools of an IP version.
+func (s *SelectedPools) Of(version int64) []*v2beta1.SpiderIPPool {
+	if version == 4 {
+		return s.IPv4
+	}
+	return s.IPv6
+}
+
+// AsksFor reports whether the interface needs an address of an IP version.
+func (s *SelectedPools) AsksFor(version int64) bool {
+	return len(s.Of(version)) > 0 || s.IsUnserved(version)
+}
+
+// AsksOnlyForOtherVersion reports whether the interface asks for the IP version that addr does not have, and not for its own.
+func (s *SelectedPools) AsksOnlyForOtherVersion(addr netip.Addr) bool {
+	return !s.AsksFor(IPVersionOf(addr)) && (s.AsksFor(4) || s.AsksFor(6))
+}
+
+// IsUnserved reports whether only a kept address can serve an IP version that the interface asks for.
+func (s *SelectedPools) IsUnserved(version int64) bool {
+	return slices.ContainsFunc(s.Unserved, func(u UnservedVersion) bool { return u.Version == version })
 }
 
 // Select returns the pools for an interface. Its errors are for the user and say what to
@@ -122,12 +154,22 @@ type SelectedPools struct {
 // named pool can be used, [ErrNoPoolNamed] if no pool is named, an [*AwaitedPoolError] if an
 // automatic pool is missing. A [*WrongNodeError] wraps them if another node would do.
 func Select(in Input) (SelectedPools, error) {
+	selected, err := SelectByVersion(in)
+	if len(selected.Unserved) > 0 {
+		return SelectedPools{}, selected.Unserved[0].Err
+	}
+	return selected, err
+}
+
+// SelectByVersion is [Select] for an interface that may have kept addresses. It decides each IP version by itself,
+// and returns an error only if it cannot tell what the interface asks for.
+func SelectByVersion(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
 	selected, err := selectPools(in)
-	if err != nil {
-		return selected, in.wrapIfOnWrongNode(err)
+	for i, u := range selected.Unserved {
+		selected.Unserved[i].Err = in.wrapIfOnWrongNode(u)
 	}
-	return selected, nil
+	return selected, err
 }
 
 func selectPools(in Input) (SelectedPools, error) {
@@ -148,15 +190,15 @@ func selectPools(in Input) (SelectedPools, error) {
 		Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
 	}
 	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
-		return SelectedPools{}, err
+		s.Unserved = append(s.Unserved, UnservedVersion{4, err})
 	}
 	if s.IPv6, err = in.poolsForIPVersion(&s, 6, named, named.ipv6); err != nil {
-		return SelectedPools{}, err
+		s.Unserved = append(s.Unserved, UnservedVersion{6, err})
 	}
-	if len(s.IPv4)+len(s.IPv6) == 0 {
+	if !s.AsksFor(4) && !s.AsksFor(6) {
 		return SelectedPools{}, &InputError{Where: s.From, Reason: "it names pools only of the IP version that is switched off in this cluster (ipam.enableIPv4, ipam.enableIPv6)"}
 	}
-	if err := in.Config.Ranges.CheckVersions(len(s.IPv4) > 0, len(s.IPv6) > 0); err != nil {
+	if err := in.Config.Ranges.CheckVersions(s.AsksFor(4), s.AsksFor(6)); err != nil {
 		return SelectedPools{}, err
 	}
 	return s, nil

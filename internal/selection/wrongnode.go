@@ -21,8 +21,9 @@ func (e *WrongNodeError) Error() string { return e.err.Error() + ". " + e.Advice
 // Unwrap returns the error for the pod's node.
 func (e *WrongNodeError) Unwrap() error { return e.err }
 
-// wrapIfOnWrongNode returns a [*WrongNodeError] if only the node is the cause of an error, and otherwise that error.
-func (in *Input) wrapIfOnWrongNode(err error) error {
+// wrapIfOnWrongNode returns a [*WrongNodeError] if only the node is the cause of a version's error, and otherwise that error.
+func (in *Input) wrapIfOnWrongNode(u UnservedVersion) error {
+	err := u.Err
 	ofDaemonSet := slices.ContainsFunc(in.Pod.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "DaemonSet" })
 	isBound := in.Pod.Spec.NodeName != "" && in.Pod.UID != ""
 	if hasNode := isBound || ofDaemonSet; in.Node == nil || !hasNode {
@@ -30,12 +31,12 @@ func (in *Input) wrapIfOnWrongNode(err error) error {
 	}
 	anywhere := *in
 	anywhere.Node = nil
-	selected, elsewhere := selectPools(anywhere)
-	awaitsNumber := in.Node.Labels[v2beta1.LabelNodeNumber] == "" && slices.ContainsFunc(slices.Concat(selected.IPv4, selected.IPv6),
+	selected, _ := selectPools(anywhere) // The errors that it returns do not depend on the node.
+	awaitsNumber := in.Node.Labels[v2beta1.LabelNodeNumber] == "" && slices.ContainsFunc(selected.Of(u.Version),
 		func(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil && IsForNode(pool, in.Node) })
 	const preface = "If the pool is right, the pod is on a wrong node: "
 	switch {
-	case elsewhere != nil || awaitsNumber:
+	case len(selected.Of(u.Version)) == 0 || awaitsNumber:
 		return err
 	case ofDaemonSet:
 		return &WrongNodeError{err, preface + "limit its DaemonSet to the pool's nodes, by a nodeSelector or a node affinity"}

@@ -79,11 +79,8 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, ho
 	if !a.MayNeedAddresses() {
 		return
 	}
-	needs := func(version int64) bool {
-		return !slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return a.standsInFor(has.Address, version) })
-	}
 	for _, addr := range a.Asks {
-		if holder, taken := holders[addr]; taken && needs(selection.IPVersionOf(addr)) {
+		if holder, taken := holders[addr]; taken && a.needsAddress(selection.IPVersionOf(addr)) {
 			a.fail("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
 			return
 		}
@@ -92,7 +89,7 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, ho
 		return pools.IsExhausted(pool) && !slices.ContainsFunc(a.freed, pools[pool].Spec.Has)
 	}
 	for _, version := range []int64{4, 6} {
-		if needs(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
+		if a.needsAddress(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
 			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
 			return
 		}

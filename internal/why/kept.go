@@ -18,7 +18,7 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 	lose := func(k CurrentAddress, because string) {
 		a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: because})
 	}
-	works, blocks := map[int64]*CurrentAddress{}, map[int64]error{}
+	works, blocks, lost := map[int64]*CurrentAddress{}, map[int64]error{}, map[int64]bool{}
 	for _, k := range kept {
 		switch v, version := a.judgeKeptAddress(k), selection.IPVersionOf(k.Addr); {
 		case a.frees(k):
@@ -30,17 +30,23 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 			works[version] = cmp.Or(works[version], &k)
 		case v.Loss != "":
 			lose(k, v.Loss)
+			lost[version] = true
 		}
+	}
+	lacks := func(version int64) bool { return lost[version] && works[version] == nil }
+	if wouldLose := lacks(4) || lacks(6); wouldLose && a.Error != "" && len(a.selected.Unserved) == 0 {
+		a.Loses = nil // Without pools, the pod waits rather than lose an address.
+		return
 	}
 	for _, versions := range [][2]int64{{4, 6}, {6, 4}} {
 		own, other := versions[0], versions[1]
-		isUnwanted := !a.hasPools(own) && a.hasPools(other)
+		isUnwanted := !a.selected.AsksFor(own) && a.selected.AsksFor(other)
 		switch k := works[own]; {
 		case k == nil && blocks[own] != nil:
 			a.fail("%v", blocks[own])
 			return
 		case k == nil:
-		case isUnwanted && (works[other] != nil || a.insistsOnStaticAddresses()):
+		case isUnwanted && (works[other] != nil || lost[other] || a.insistsOnStaticAddresses()):
 			lose(*k, fmt.Sprintf("the interface has no IPv%d pool", own))
 		default:
 			a.AddCurrentAddress(*k)
@@ -54,14 +60,12 @@ func (a *InterfacePoolChoice) AddKeptAddresses(kept []CurrentAddress) {
 // standsInFor reports whether an interface that keeps an address gets no new one of an IP version. That also holds
 // for the other version, if the interface has pools only for that one.
 func (a *InterfacePoolChoice) standsInFor(kept netip.Addr, version int64) bool {
-	return selection.IPVersionOf(kept) == version || !a.hasPools(selection.IPVersionOf(kept))
+	return selection.IPVersionOf(kept) == version || !a.selected.AsksFor(selection.IPVersionOf(kept))
 }
 
-func (a *InterfacePoolChoice) hasPools(ipVersion int64) bool {
-	if ipVersion == 4 {
-		return len(a.selected.IPv4) > 0
-	}
-	return len(a.selected.IPv6) > 0
+// needsAddress reports whether none of the interface's addresses serves an IP version.
+func (a *InterfacePoolChoice) needsAddress(version int64) bool {
+	return !slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return a.standsInFor(has.Address, version) })
 }
 
 func (a *InterfacePoolChoice) insistsOnStaticAddresses() bool {
@@ -69,10 +73,11 @@ func (a *InterfacePoolChoice) insistsOnStaticAddresses() bool {
 	return selection.OverrideKeptAddresses(a.input.Decoded, static)
 }
 
-// resumesWith reports whether an agent starts the pod with a kept address, although it can select no pool. That
-// fails if the address does not work on the node, or if the interface lacks a static address on which it insists.
+// resumesWith reports whether an agent starts the pod with a kept address, although it lacks a pool. That fails if
+// the address does not work on the node, or if the interface lacks an IP version or a static address on which it insists.
 func (a *InterfacePoolChoice) resumesWith(kept CurrentAddress) bool {
-	if a.judgeKeptAddress(kept).Match == lease.NoMatch {
+	isOpen := func(u selection.UnservedVersion) bool { return a.needsAddress(u.Version) }
+	if a.judgeKeptAddress(kept).Match == lease.NoMatch || slices.ContainsFunc(a.selected.Unserved, isOpen) {
 		return false
 	}
 	static, _ := a.input.Choices()

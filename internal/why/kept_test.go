@@ -35,7 +35,7 @@ func keptInFullRacks(annotations map[string]string, kept ...string) (*PoolChoice
 		}
 	}
 	for _, pool := range kept {
-		k := &selection.KeptAddress{Addr: addrs[pool], Interface: "eth0", Pool: pool, Standing: selection.Kept}
+		k := &selection.KeptAddress{Addr: addrs[pool], Interface: "eth0", Pool: pool, Standing: selection.Kept, Network: selection.NetworkConfig{Name: "lan"}}
 		w.Existing["db-0"] = append(w.Existing["db-0"], CurrentAddress{Interface: "eth0", Pool: pool, Addr: k.Addr, Kept: k, lastNode: pool})
 	}
 	return c, w

@@ -245,9 +245,14 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 	err := in.CheckNetwork(c.Settings.SharedNamespaces)
 	if err == nil {
 		var selected selection.SelectedPools
-		selected, err = selection.Select(in)
+		if selected, err = selection.SelectByVersion(in); len(selected.Unserved) > 0 {
+			err = selected.Unserved[0].Err
+		}
 		answer.From, answer.input, answer.selected, answer.keeping = selected.From, &in, selected, c.Keeping
 		for _, choice := range selected.Chosen {
+			if selected.IsUnserved(selection.IPVersionOf(choice.Addr)) {
+				continue // The error says why the pod cannot have it.
+			}
 			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
 			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.
 				answer.Asks = append(answer.Asks, choice.Addr)
@@ -303,7 +308,11 @@ func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err 
 	a.Error = err.Error()
 	if refused, ok := errors.AsType[*selection.NoUsablePoolError](err); ok {
 		c.addRefusedPools(a, refused.Refused)
-		a.From, a.Error = refused.From, "no pool that is named can be used: correct that, or name another pool"
+		version := ""
+		if a.selected.AsksFor(4) && a.selected.AsksFor(6) {
+			version = fmt.Sprintf("IPv%d ", refused.Version)
+		}
+		a.From, a.Error = refused.From, "no "+version+"pool that is named can be used: correct that, or name another pool"
 		if wrong, ok := errors.AsType[*selection.WrongNodeError](err); ok {
 			a.Error += ". " + wrong.Advice
 		}

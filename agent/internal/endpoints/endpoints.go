@@ -2,7 +2,8 @@
 // an endpoint, desired.go computes its content, owner.go its owner, and machine.go chooses among a machine's pods.
 // repair.go finds outdated endpoints, lost.go removes addresses that a pod has lost, and replay.go rewrites
 // endpoints after a restore of etcd. view.go caches the API server's endpoints, requests.go keeps an export's
-// requests out of them until they are granted, and burst.go delays writes while many pods start or leave.
+// requests out of them until they are granted, and burst.go delays writes while many pods start or leave. released.go
+// tells a pod of each kept address that leaves its endpoint.
 package endpoints
 
 import (
@@ -22,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
@@ -75,6 +77,7 @@ type Config struct {
 	StickyOnly bool
 	Now        func() time.Time
 	Log        *slog.Logger
+	Events     record.EventRecorder
 	// Queue is the work queue, from [NewQueue].
 	Queue workqueue.TypedRateLimitingInterface[string]
 }

@@ -19,6 +19,9 @@ import (
 // by node, so it would check each change against the watches of all nodes.
 type CachingClient struct {
 	lease.Cluster
+	// OnUpdate is told of each update of a cached endpoint. It may be nil.
+	OnUpdate func(was, is *lease.Endpoint)
+
 	mu sync.Mutex
 	// listed is set once a list of the node's SpiderEndpoints has filled the cache.
 	listed bool
@@ -75,9 +78,13 @@ func (v *CachingClient) PutEndpoint(ctx context.Context, e lease.Endpoint) (leas
 	if err != nil {
 		return lease.Endpoint{}, err
 	}
+	was, _ := v.get(nameOf(&e))
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
 		v.store(stored)
+		if was.Version == e.Version && v.OnUpdate != nil {
+			v.OnUpdate(&was, &e)
+		}
 		if len(networksOf(&e)) > 0 {
 			v.networksPruned.Store(len(networksOf(&stored)) == 0)
 		}

@@ -62,6 +62,8 @@ func podChanges() map[string]podChange {
 		"a second pool":         names(`{"ipv4": ["OWN", "other"]}`),
 		"a misspelt pool":       names(`{"ipv4": ["misspelt"]}`),
 		"both IP versions":      names(`{"ipv4": ["OWN"], "ipv6": ["six"]}`),
+		"a misspelt IPv6 pool":  names(`{"ipv4": ["OWN"], "ipv6": ["misspelt"]}`),
+		"a misspelt IPv4 pool":  names(`{"ipv4": ["misspelt"], "ipv6": ["six"]}`),
 		"a full IPv6 pool":      names(`{"ipv4": ["OWN"], "ipv6": ["full"]}`),
 		"only a full IPv6 pool": names(`{"ipv6": ["full"]}`),
 		"only IPv6":             names(`{"ipv6": ["six"]}`),
