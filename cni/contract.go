@@ -86,6 +86,8 @@ type AddRequest struct {
 	Network string `json:"network"`
 	// Plugin is the main plugin, such as macvlan. Plugins of earlier releases leave it empty.
 	Plugin string `json:"plugin,omitempty"`
+	// IsGateway is set if the main plugin, bridge, gives the node the address of the pool's gateway.
+	IsGateway bool `json:"isGateway,omitempty"`
 	// Link names the node's interface or bridge to which the configuration attaches the pod. A VLAN ID
 	// follows after a dot, as in ens192.120. Link is empty if the configuration has no master and no bridge,
 	// and in requests from plugins of earlier releases.

@@ -74,10 +74,12 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 	cleanGateway := cmp.Or(conf.IPAM.CleanGateway, &isCleanGatewayImplied)
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
+	link := describeUplink(args)
 	answer, err := addWithoutConflict(ctx, conf.newAgentClient(AddPatience), AddRequest{
 		Attachment:          Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
 		Network:             conf.Name,
 		Plugin:              conf.Type,
+		IsGateway:           link.IsGateway || link.IsDefaultGateway,
 		Link:                conf.parentNameWithVLAN(),
 		Netns:               args.Netns,
 		DefaultIPv4Pools:    conf.IPAM.DefaultIPv4Pools,
@@ -87,7 +89,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		Master:              master,
 		Chosen:              append(static, former.ranges.Static()...),
 		Ranges:              former.ranges,
-	}, describeUplink(args), args.Netns)
+	}, link, args.Netns)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")
 	}

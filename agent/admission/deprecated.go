@@ -80,7 +80,7 @@ func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace strin
 func Labels(p *v2beta1.SpiderIPPool) map[string]string { return admission.DesiredPoolLabels(p) }
 
 // Deprecated: MarkRouted is internal to Holdfast.
-func MarkRouted(p *v2beta1.SpiderIPPool) Operation { return admission.RoutedAnnotationPatch(p) }
+func MarkRouted(p *v2beta1.SpiderIPPool) Operation { return admission.RoutedAnnotationPatch(p, true) }
 
 // Deprecated: Named is internal to Holdfast.
 func Named(name string) func(*metav1.ListOptions) { return admission.SelectByObjectName(name) }

@@ -72,6 +72,9 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 	if err != nil {
 		return nil, err
 	}
+	if err := a.checkNodeMayTakeGateways(q, result); err != nil {
+		return nil, err
+	}
 	owner := entries[0].Owner
 	a.setProbesInResult(pod, entries, result)
 	result.SameSubnet = a.interfacesInSameSubnet(owner, result.Addresses[0].Prefix)
@@ -138,7 +141,8 @@ func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *c
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace, NoAutomaticPools: !a.config.Subnets.MakesPools(),
 		Master: masterInterfaceOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.RequestedPoolNames(q),
-		Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Ranges: q.Ranges}, Reservation: a.pools.findReservation,
+		Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Plugin: q.Plugin, Ranges: q.Ranges}, Reservation: a.pools.findReservation,
+		RoutedNetwork: a.config.RoutedNetwork, NodeAddresses: a.nodeAddresses,
 		SwitchesPools: a.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress,
 	}, err
 }

@@ -77,6 +77,8 @@ type Agent struct {
 	netns        netnsDir
 	// findInSandboxes returns those of the addresses that a sandbox has. It is nil without the container node-network.
 	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
+	// nodeAddresses returns the node's addresses on its LANs.
+	nodeAddresses func() []netip.Prefix
 
 	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
@@ -133,6 +135,7 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a.leaks = newAddressLeakTracker(d.Now, c.GC.Delay.Duration)
 	a.ipamClaims = newIPAMClaimTracker()
 	a.netns = netnsDir(o.NetnsDir)
+	a.nodeAddresses = a.newNodeAddressReader()
 	if o.NodeNetwork != "" {
 		a.findInSandboxes = func(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
 			return nodenet.FindAddresses(ctx, o.NodeNetwork, addrs)

@@ -199,11 +199,11 @@ func TestKeeping(t *testing.T) {
 			p.restored = true
 			h.create(p)
 			h.runOn("a", p)
-			h.expect(h.recordOf(p, addr).Pool == "storage" && h.recordOf(p, addr).Link == "", "the endpoint of a pod without an owner has no link")
+			h.expect(h.recordOf(p, addr).Pool == "storage" && h.recordOf(p, addr).Network == "", "the endpoint of a pod without an owner has no network")
 			h.scale(web, 0, 1)
 			h.adopt(p, web)
 			h.round()
-			h.expect(h.recordOf(p, addr).Link == simStorage().link, "the kept address records its link")
+			h.expect(h.recordOf(p, addr).Network == "storage" && h.recordOf(p, addr).Link == simStorage().link, "the kept address records its network and link")
 			web.template = simTemplate{simFirst: simRewired()}
 			p = h.deletePod(p)
 			h.runOn("a", p)

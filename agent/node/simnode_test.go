@@ -199,6 +199,7 @@ func (h *sim) boot(n *simNode) {
 	a.options.Options = a.Daemon.Options
 	h.followAssignments(n, a)
 	a.leaks, a.netns = newAddressLeakTracker(a.Now, 0), h.seenNetns(n)
+	a.nodeAddresses = func() []netip.Prefix { return nil }
 	a.findInSandboxes = func(_ context.Context, addrs []netip.Addr) ([]netip.Addr, error) { return h.findOn(n, addrs), nil }
 	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.detectEtcdRestoreFromBlock)
 	p.history = a.History

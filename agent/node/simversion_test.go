@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/client-go/tools/record"
 
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
@@ -132,5 +133,22 @@ func TestScenarioOfAddressesThatAPodGivesUp(t *testing.T) {
 				h.expect(netip.MustParsePrefix(simStorage().subnet).Contains(p.addresses()[0]), "the pod has an address of its new network")
 				h.expect(told("Warning AddressReplaced", old.String()), "an event says why")
 			}},
+		"AddressOfALANIsReplacedInTheRoutedNetwork": {script: func(h *sim) {
+			both := simNetwork{"net", "", "10.0.0.0/8", "storage", ""}
+			p := h.createWeb(simTemplate{simFirst: both})
+			h.runOn("a", p)
+			old, told := p.addresses()[0], h.recordEventsOn("a")
+			pool := h.pool("storage").DeepCopy()
+			pool.Annotations = map[string]string{v1alpha1.RoutedAnnotation: "false"}
+			h.apply("spiderippools", pool)
+			h.plugins, both.pool4 = map[string]string{"net": "ptp"}, "storage,four"
+			h.sets[0].template = simTemplate{simFirst: both}
+			h.round()
+			p = h.deletePod(p)
+			h.forgetHome(p.name)
+			h.runOn("a", p)
+			h.expect(netip.MustParsePrefix(simNet().subnet).Contains(p.addresses()[0]), "the pod has an address of the routed network")
+			h.expect(told("Warning AddressReplaced", old.String(), "is for a LAN"), "an event says why")
+		}},
 	})
 }

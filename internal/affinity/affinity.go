@@ -173,7 +173,7 @@ func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface 
 	s := &in.Settings
 	i := &podInterface{expired: in.Expired, input: selection.Input{
 		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
-		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, InstallNamespace: s.InstallNamespace,
+		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, RoutedNetwork: s.RoutedNetwork, InstallNamespace: s.InstallNamespace,
 	}}
 	if name, err := i.input.Network(); err == nil {
 		i.network = in.Networks[name]

@@ -44,7 +44,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 	holder := pins.NewIPAMClaimPinner(ctx, c.Cluster, caches)
 	holder.MachinesKeepAddresses = conf.Identities().Machines
 	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
-		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
 	}}
 	for name, run := range map[string]func(*slog.Logger){

@@ -99,7 +99,7 @@ func checkCertificateExpiry(notAfter, now time.Time) error {
 func (c *Controller) newAffinityReader() *admission.AffinityReader {
 	conf := &c.config
 	settings := affinity.Settings{Keeping: conf.Identities(), AgentSettings: why.AgentSettings{
-		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, PoolChange: conf.StatefulSetPoolChange,
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, PoolChange: conf.StatefulSetPoolChange, RoutedNetwork: conf.RoutedNetwork,
 		ClusterNetwork: conf.ClusterNetwork, SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
 	}}
 	return admission.NewAffinityReader(c.Cluster, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {

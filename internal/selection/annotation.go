@@ -68,7 +68,7 @@ func parsePoolAnnotation(annotations map[string]string) (poolNameList, error) {
 	if err := decodeAnnotation(from, text, examplePool, &value); err != nil {
 		return poolNameList{}, err
 	}
-	pools := poolNameList{source: from, ipv4: value.IPv4, ipv6: value.IPv6, namedByPod: true}
+	pools := poolNameList{source: from, ipv4: value.IPv4, ipv6: value.IPv6, namedByPod: true, isShared: true}
 	return pools, pools.checkNotEmpty(text, examplePool)
 }
 
@@ -96,7 +96,7 @@ func parsePoolListAnnotation(annotations map[string]string) (list []interfacePoo
 }
 
 // poolsFromListAnnotation returns the pool names that the pod's [PoolListAnnotation] gives for the interface.
-// If the annotation is present, it must name pools for every interface.
+// If the annotation is present, it must name pools for every interface on a LAN.
 func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 	text, ok := in.Pod.Annotations[PoolListAnnotation]
 	if !ok {
@@ -111,11 +111,22 @@ func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 	if reason != "" && in.Decoded.mayHaveOutdatedAnnotations() {
 		return poolNameList{}, nil // The interface was plugged in or renamed later.
 	}
+	if reason != "" && in.isLeftToRoutedNetwork(list.value) {
+		return poolNameList{}, nil
+	}
 	if reason != "" {
 		return poolNameList{}, &InputError{Where: from, Reason: reason}
 	}
 	pools := poolNameList{source: from, ipv4: element.IPv4, ipv6: element.IPv6, cleanGateway: element.CleanGateway, namedByPod: true}
 	return pools, pools.checkNotEmpty(text, examplePoolList)
+}
+
+// isLeftToRoutedNetwork reports whether the interface is in the routed network, and the list has elements only for the
+// pod's other interfaces.
+func (in *Input) isLeftToRoutedNetwork(list []interfacePools) bool {
+	others := in.interfacesOnOtherLinks()
+	return in.link() == routedLink && len(list) > 0 &&
+		!slices.ContainsFunc(list, func(e interfacePools) bool { return in.Decoded.findInterface(others, e.Interface) < 0 })
 }
 
 // findInterfacePools returns the element of [PoolListAnnotation] that applies to the interface, or the reason
@@ -176,7 +187,7 @@ func (in *Input) isLastInterface() bool {
 
 // poolsFromNamespace returns the pools that the namespace's annotations name.
 func (in *Input) poolsFromNamespace() (poolNameList, error) {
-	pools := poolNameList{source: "annotation " + NamespaceIPv4Annotation + " or " + NamespaceIPv6Annotation + " of namespace " + in.Pod.Namespace}
+	pools := poolNameList{source: "annotation " + NamespaceIPv4Annotation + " or " + NamespaceIPv6Annotation + " of namespace " + in.Pod.Namespace, isShared: true}
 	for key, list := range map[string]*[]string{NamespaceIPv4Annotation: &pools.ipv4, NamespaceIPv6Annotation: &pools.ipv6} {
 		text, ok := in.Namespace.Annotations[key]
 		if !ok {
@@ -193,7 +204,7 @@ func (in *Input) poolsFromNamespace() (poolNameList, error) {
 // is a valid value for the message. The error lists the unknown keys in text, because the pool may be under a
 // misspelled key.
 func (n *poolNameList) checkNotEmpty(text, example string) error {
-	if len(n.ipv4)+len(n.ipv6) > 0 {
+	if !n.isEmpty() {
 		return nil
 	}
 	reason := "it names no pool"

@@ -46,6 +46,7 @@ func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr)
 		refusal   func() string
 	}{
 		{New, func() string { return unavailableReason(pool) }},
+		{New | Kept | Moved, func() string { return in.linkMismatchReason(pool) }},
 		{New | Requested, func() string { return in.applicationMismatchReason(pool) }},
 		{New | moved, func() string { return cmp.Or(in.nodeMismatchReason(pool), in.missingNodeSubnetReason(pool)) }},
 		{New | Requested | Reported, func() string { return in.namespaceMismatchReason(pool) }},
@@ -88,7 +89,9 @@ func Narrow(in *Input, pool *v2beta1.SpiderIPPool, assignable *netipx.IPSet) *ne
 type NetworkConfig struct {
 	// Name is the name of the configuration. Link is the node's interface that it uses, including the VLAN.
 	Name, Link string
-	Ranges     ipamkeys.Ranges
+	// Plugin is the type of its main plugin.
+	Plugin string
+	Ranges ipamkeys.Ranges
 }
 
 func (n NetworkConfig) String() string {

@@ -12,13 +12,16 @@
 //  5. the network's configuration, default_ipv4_ippool, default_ipv6_ippool
 //  6. the pools themselves, those with spec.default
 //
+// Places 3, 4 and 6 apply to all interfaces. In a cluster with the routed network, each interface passes over their
+// pools of the other kind of link (link.go).
+//
 // These places do not apply to a DRANET NIC, whose pools are named by the profile in its ResourceClaim.
 //
 // A static address (static.go) determines its own pool: a pool that the pod names or, if the pod names none,
 // any pool that it may use.
 //
 // Names may have wildcards (path.Match). Each named pool is then checked ([MayHave]): it must
-// exist and not be deleted or disabled, be of the right IP version, and be for this node,
+// exist and not be deleted or disabled, be of the right IP version, and be for this link, node,
 // namespace, pod, network and master. The remaining pools are returned in the order in which
 // they were named. Default pools are ordered by how specific their affinities are, then by name.
 package selection
@@ -76,6 +79,10 @@ type Input struct {
 	// ClusterNetwork is the namespace/name of the Multus network that eth0 uses unless the pod names another.
 	// It may be empty.
 	ClusterNetwork string
+	// RoutedNetwork is set if the nodes' default network is Holdfast's routed one.
+	RoutedNetwork string
+	// NodeAddresses returns the addresses of the node on its LANs. It may be nil.
+	NodeAddresses func() []netip.Prefix
 	// Master, if set, restricts the selection to pools whose subnet contains an address of this node
 	// interface.
 	Master *ParentInterface
@@ -165,14 +172,14 @@ func Select(in Input) (SelectedPools, error) {
 // and returns an error only if it cannot tell what the interface asks for.
 func SelectByVersion(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
-	selected, err := selectPools(in)
+	selected, err := in.selectPools()
 	for i, u := range selected.Unserved {
 		selected.Unserved[i].Err = in.wrapIfOnWrongNode(u)
 	}
 	return selected, err
 }
 
-func selectPools(in Input) (SelectedPools, error) {
+func (in *Input) selectPools() (SelectedPools, error) {
 	routes := in.Decoded.routes
 	if err := cmp.Or(routes.err, in.Decoded.checkNetworksWereRead()); err != nil {
 		return SelectedPools{}, err
@@ -212,11 +219,17 @@ type poolNameList struct {
 	areDefaults  bool
 	// namedByPod is set if the pod itself names the pools.
 	namedByPod bool
+	// isShared is set if the pools are named for all interfaces.
+	isShared bool
 }
+
+func (n *poolNameList) isEmpty() bool { return len(n.ipv4)+len(n.ipv6) == 0 }
 
 // findPoolNames returns the pool names from the first source that has any. The package comment lists the
 // sources in order.
 func (in *Input) findPoolNames() (poolNameList, error) {
+	var lastResort poolNameList
+	var passedOver []PoolRefusal
 	for _, ask := range []func() (poolNameList, error){
 		in.poolsFromProfile, in.poolsFromSubnets, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
 		in.poolsFromNamespace, in.poolsFromNetworkConfig, in.defaultPools,
@@ -231,9 +244,19 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 		if pools.namedByPod {
 			pools.ipv4, pools.ipv6 = in.replacePoolsOfFormerNetwork(4, pools.ipv4), in.replacePoolsOfFormerNetwork(6, pools.ipv6)
 		}
-		if len(pools.ipv4)+len(pools.ipv6) > 0 {
-			return pools, nil
+		meant, doubtful, refused := in.narrowToLink(pools)
+		if !meant.isEmpty() {
+			return meant, nil
 		}
+		if passedOver = append(passedOver, refused...); lastResort.isEmpty() {
+			lastResort = doubtful
+		}
+	}
+	switch {
+	case !lastResort.isEmpty():
+		return lastResort, nil
+	case len(passedOver) > 0:
+		return poolNameList{}, fmt.Errorf("%w; %s", in.noPoolNamedError(), FormatRefusals(passedOver))
 	}
 	return poolNameList{}, in.noPoolNamedError()
 }
@@ -278,7 +301,7 @@ func (in *Input) defaultPools() (poolNameList, error) {
 		}
 		return strings.Compare(x.Name, y.Name)
 	})
-	result := poolNameList{source: "spec.default of the pools", areDefaults: true}
+	result := poolNameList{source: "spec.default of the pools", areDefaults: true, isShared: true}
 	for _, pool := range pools {
 		if pool.Spec.Family() == 4 {
 			result.ipv4 = append(result.ipv4, pool.Name)
@@ -300,6 +323,7 @@ func affinitySortKey(pool *v2beta1.SpiderIPPool) []int {
 		len(s.NodeName) > 0, s.NodeAffinity != nil,
 		len(s.NamespaceName) > 0, s.NamespaceAffinity != nil,
 		len(s.MultusName) > 0,
+		isDeclaredRouted(pool), // A pool that does not say so may be for a LAN.
 	} {
 		if bound {
 			set = append(set, 1)

@@ -31,7 +31,7 @@ func (in *Input) wrapIfOnWrongNode(u UnservedVersion) error {
 	}
 	anywhere := *in
 	anywhere.Node = nil
-	selected, _ := selectPools(anywhere) // The errors that it returns do not depend on the node.
+	selected, _ := anywhere.selectPools() // The errors that it returns do not depend on the node.
 	awaitsNumber := in.Node.Labels[v2beta1.LabelNodeNumber] == "" && slices.ContainsFunc(selected.Of(u.Version),
 		func(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil && IsForNode(pool, in.Node) })
 	const preface = "If the pool is right, the pod is on a wrong node: "

@@ -19,6 +19,7 @@ type AgentSettings struct {
 	EnableStatefulSet bool   `json:"enableStatefulSet"`
 	PoolChange        string `json:"statefulSetPoolChange"`
 	ClusterNetwork    string `json:"clusterNetwork"`
+	RoutedNetwork     string `json:"routedNetwork"`
 	SharedNamespaces  string `json:"sharedNamespaces"`
 	PluginNamespaces  string `json:"pluginNamespaces"`
 	// InstallNamespace is the namespace of the agents.
@@ -123,7 +124,7 @@ func (n *NetworkIPAMSettings) parseMainPlugin(text string) {
 	plugins := append([]pluginConfig{list.pluginConfig}, list.Plugins...)
 	p := plugins[max(0, slices.IndexFunc(plugins, func(p pluginConfig) bool { return p.IPAM != nil }))]
 	n.Config.Name, n.Config.Link, n.StaticAddresses = list.Name, cmp.Or(p.Master, p.Bridge), p.Args.CNI.IPs
-	if n.Plugin = p.Type; p.Master != "" && !p.LinkInContainer {
+	if n.Plugin, n.Config.Plugin = p.Type, p.Type; p.Master != "" && !p.LinkInContainer {
 		n.Masters = []string{p.Master}
 	}
 	for _, other := range list.Plugins {

@@ -216,7 +216,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 	in := selection.Input{
 		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
-		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
+		ClusterNetwork: c.Settings.ClusterNetwork, RoutedNetwork: c.Settings.RoutedNetwork, InstallNamespace: c.Settings.InstallNamespace,
 		IPAMClaim: c.Resources[pod].IPAMClaims[ifname], SwitchesPools: c.Settings.PoolChange == "switch", Reservation: c.Reservation,
 	}
 	if in.Namespace == nil {

@@ -117,12 +117,13 @@ func isAddressDisplaced(list []lease.EndpointAddress, a *lease.EndpointAddress) 
 
 // toEndpointAddress converts a journal entry to an address of a SpiderEndpoint. It copies the network's name
 // into the settings stored with the address (Detail), because an earlier Holdfast version stored the name
-// only in the journal entry. It leaves the network and the pod's order out if the address ends with its pod.
+// only in the journal entry. It leaves the network and the pod's order out if the address ends with its pod. The
+// link stays, because it shows that the pool is for a LAN.
 func toEndpointAddress(e *lease.Entry) lease.EndpointAddress {
 	a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
-	if !e.Sticky {
-		a.Detail = cluster.WithUse(e.Detail, cluster.AddressUse{})
-	} else if d, err := cluster.DecodeAddressConfig(e.Detail); err == nil && d.Network == "" {
+	if d, err := cluster.DecodeAddressConfig(e.Detail); !e.Sticky {
+		a.Detail = cluster.WithUse(e.Detail, cluster.AddressUse{Link: d.Link})
+	} else if err == nil && d.Network == "" {
 		a.Detail = cluster.WithUse(e.Detail, cluster.AddressUse{Network: e.Network, PodOrder: d.PodOrder})
 	}
 	return a

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -25,9 +26,6 @@ const (
 	// has changed. blockLabelRetryDelay is the delay after a failed write.
 	blockLabelResyncPeriod = time.Minute
 	blockLabelRetryDelay   = time.Second
-	// routedNetworkCNIPlugin is the main CNI plugin of the routed network, whose pods are reached through
-	// their nodes.
-	routedNetworkCNIPlugin = "ptp"
 )
 
 // routedAddressClassifier decides which addresses of this node get routes on other nodes. A pod's address
@@ -44,14 +42,12 @@ type routedAddressClassifier struct {
 }
 
 // newRoutedAddressClassifier builds an routedAddressClassifier from the journal's entries and the pools.
-// network is the name of the network whose pods get routes. The result shared lists each pool that is
-// annotated as routed although a pod of another network uses it, with the name of one such pod.
+// network is the name of the network whose pods get routes.
 func newRoutedAddressClassifier(
 	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
 	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
-) (u *routedAddressClassifier, shared map[*v2beta1.SpiderIPPool]string, err error) {
+) (u *routedAddressClassifier, err error) {
 	u = &routedAddressClassifier{onRoutedNetwork: make(map[netip.Addr]bool, len(entries)), poolAddrs: map[bool]*netipx.IPSet{}}
-	shared = map[*v2beta1.SpiderIPPool]string{}
 	for _, e := range entries {
 		if e.Network != "" { // Entries that were rebuilt after a lost journal name no network.
 			u.onRoutedNetwork[e.Addr] = e.Network == network
@@ -67,20 +63,14 @@ func newRoutedAddressClassifier(
 		if err != nil {
 			continue // No pod gets an address from an invalid pool.
 		}
-		is := text == "true"
-		builders[is].AddSet(addrs)
-		for _, e := range entries {
-			if routed, used := u.onRoutedNetwork[e.Addr]; is && used && !routed && addrs.Contains(e.Addr) {
-				shared[pool] = e.Namespace + "/" + e.PodName()
-			}
-		}
+		builders[text == "true"].AddSet(addrs)
 	}
 	for is, b := range builders {
 		if u.poolAddrs[is], err = b.IPSet(); err != nil {
-			return nil, nil, fmt.Errorf("add up the pools: %w", err)
+			return nil, fmt.Errorf("add up the pools: %w", err)
 		}
 	}
-	return u, shared, nil
+	return u, nil
 }
 
 // routedAddresses returns the addresses of a block that get routes on other nodes. This node decides for the
@@ -126,7 +116,7 @@ func (n *NodeNetworkReconciler) cachedNode() *corev1.Node {
 // RunBlockLabelLoop maintains the IPBlock labels that list which addresses of this node need routes, until
 // ctx ends. Call it once the agent has loaded its blocks. The labels are also written whenever the node
 // leases addresses. A separate write is therefore needed only for a pod whose pool lacks
-// [v1alpha1.RoutedAnnotation] or is used by several networks.
+// [v1alpha1.RoutedAnnotation].
 func (n *NodeNetworkReconciler) RunBlockLabelLoop(ctx context.Context) error {
 	if n.Routed == "" {
 		return nil
@@ -153,12 +143,11 @@ func (n *NodeNetworkReconciler) RunBlockLabelLoop(ctx context.Context) error {
 // routes. It skips a block after a write conflict, because the watch event of the conflicting write triggers
 // another attempt.
 func (n *NodeNetworkReconciler) UpdateBlockLabels(ctx context.Context) error {
-	u, shared, err := newRoutedAddressClassifier(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
+	u, err := newRoutedAddressClassifier(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
 	if err != nil {
 		return err
 	}
 	n.usage.Store(u)
-	n.warnOfMultiNetworkPools(shared)
 	for _, stored := range n.Blocks.All() {
 		b, err := ipblock.Decode(stored)
 		if err != nil || !n.needsRelabel(&b, stored.Labels) {
@@ -188,29 +177,13 @@ func (n *NodeNetworkReconciler) needsRelabel(b *lease.Block, labels map[string]s
 	return was&own != 0 && ipblock.NextHopFromLabels(labels, n.Node.UID) != via
 }
 
-// warnOfMultiNetworkPools warns, once per pool, about pools whose addresses other nodes route although a pod of a
-// network without such routes uses the pool. podByPool names one such pod for each pool.
-func (n *NodeNetworkReconciler) warnOfMultiNetworkPools(podByPool map[*v2beta1.SpiderIPPool]string) {
-	for pool, pod := range podByPool {
-		if n.reportedPools[pool.Name] {
-			continue
-		}
-		n.reportedPools[pool.Name] = true
-		n.Log.Warn("several networks use a pool", "pool", pool.Name, "pod", pod)
-		about := &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
-		n.Events.Eventf(about, corev1.EventTypeWarning, "PoolShared",
-			"pod %s on another network than %s has an address of this pool, which other nodes route (annotation %s). "+
-				"They leave out the addresses of such pods, one by one: use a pool of its own for each network", pod, n.Routed, v1alpha1.RoutedAnnotation)
-	}
-}
-
 // AfterCNIAdd must be called after each CNI ADD. It triggers a check of the IPBlock labels that list the addresses
 // with routes. It also records a warning event if the pod's network has the name of the routed network
 // (Config.Routed) but another CNI plugin. Other nodes then install routes to the pod, although they could
 // reach it directly on its link.
 func (n *NodeNetworkReconciler) AfterCNIAdd(q *cni.AddRequest) {
 	clock.Wake(n.relabel)
-	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == routedNetworkCNIPlugin {
+	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == selection.RoutedPlugin {
 		return
 	}
 	n.Events.Eventf(kube.PodReference(q.Pod.Namespace, q.Pod.Name, types.UID(q.Pod.UID)), corev1.EventTypeWarning, "NetworkNameTaken",

@@ -1,7 +1,6 @@
 package routing
 
 import (
-	"fmt"
 	"net/netip"
 	"testing"
 
@@ -20,7 +19,7 @@ func entry(addr, network string) lease.Entry {
 
 // useOf reads a journal in a cluster with a pool for each annotation: 10.6.1.0/24 is routed, 10.6.2.0/24 is
 // not, and 10.6.3.0/24 does not say.
-func useOf(t *testing.T, entries ...lease.Entry) (u *routedAddressClassifier, shared map[string]string) {
+func useOf(t *testing.T, entries ...lease.Entry) *routedAddressClassifier {
 	t.Helper()
 	var pools []*v2beta1.SpiderIPPool
 	for subnet, annotations := range map[string]map[string]string{
@@ -28,19 +27,15 @@ func useOf(t *testing.T, entries ...lease.Entry) (u *routedAddressClassifier, sh
 	} {
 		pools = append(pools, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: subnet, Annotations: annotations}})
 	}
-	u, by, err := newRoutedAddressClassifier(entries, "holdfast", pools, func(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) { return set(t, p.Name), nil })
+	u, err := newRoutedAddressClassifier(entries, "holdfast", pools, func(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) { return set(t, p.Name), nil })
 	if err != nil {
 		t.Fatal(err)
 	}
-	shared = map[string]string{}
-	for pool, pod := range by {
-		shared[pool.Name] = pod
-	}
-	return u, shared
+	return u
 }
 
 func TestFreeAddressesAreRoutedAsTheirPoolSays(t *testing.T) {
-	u, _ := useOf(t)
+	u := useOf(t)
 	for subnet, want := range map[string]lease.Set{"10.6.1.0/28": 0x1fff, "10.6.2.0/28": 0x1000, "10.6.3.0/28": 0x1003} {
 		if got := u.routedAddresses(blockOf(t, subnet, 0xff, 0xf000), "a", 0x1003); got != want {
 			t.Errorf("of %s, %s are routed, want %s: another node decides for its own", subnet, got, want)
@@ -50,17 +45,10 @@ func TestFreeAddressesAreRoutedAsTheirPoolSays(t *testing.T) {
 
 func TestAddressOfAPodIsRoutedAsItsNetworkIs(t *testing.T) {
 	for _, subnet := range []string{"10.6.1", "10.6.2", "10.6.3"} {
-		u, shared := useOf(t, entry(subnet+".1", "holdfast"), entry(subnet+".2", "lan"), entry(subnet+".3", ""))
+		u := useOf(t, entry(subnet+".1", "holdfast"), entry(subnet+".2", "lan"), entry(subnet+".3", ""))
 		got := u.routedAddresses(blockOf(t, subnet+".0/28", all), "a", 0b1100)
 		if !got.Has(1) || got.Has(2) {
 			t.Errorf("of %s, %s are routed, want the address of the pod on the routed network, and not the other's", subnet, got)
-		}
-		want := map[string]string{}
-		if subnet == "10.6.1" {
-			want["10.6.1.0/24"] = "default/pod-of-lan"
-		}
-		if fmt.Sprint(shared) != fmt.Sprint(want) {
-			t.Errorf("shared pools: %v, want %v", shared, want)
 		}
 	}
 }

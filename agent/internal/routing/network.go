@@ -74,14 +74,12 @@ type NodeNetworkReconciler struct {
 	// IPBlocks with the journal.
 	relabel chan struct{}
 	usage   atomic.Pointer[routedAddressClassifier]
-	// reportedPools holds the names of the pools for which a PoolShared event has been recorded.
-	reportedPools map[string]bool
 }
 
 // New returns the Network of a node. From then on, each IPBlock that c.Cluster writes gets labels that list
 // which of its addresses need routes, and their next hop.
 func New(c Config) *NodeNetworkReconciler {
-	n := &NodeNetworkReconciler{Config: c, sender: NewDesiredStateSender(c.Node.UID), relabel: make(chan struct{}, 1), reportedPools: map[string]bool{}}
+	n := &NodeNetworkReconciler{Config: c, sender: NewDesiredStateSender(c.Node.UID), relabel: make(chan struct{}, 1)}
 	if c.Routed != "" {
 		c.Cluster.KeepRoutes(cluster.RouteLabelFuncs{Routed: n.routedAddresses, Via: n.localNextHopAddress})
 	}

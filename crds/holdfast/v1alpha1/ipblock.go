@@ -153,6 +153,6 @@ type IPBlockList struct {
 	Items []IPBlock `json:"items"`
 }
 
-// RoutedAnnotation on a pool is "true" if other nodes have routes to the pool's addresses, as on the
-// cluster's own network. It is "false" if the pool's pods are reached directly on their own link.
+// RoutedAnnotation on a pool is "true" if the pool is for the cluster's routed network, whose pods are reached through
+// their nodes. It is "false" if the pool is for a LAN. No interface gets an address of the other kind.
 const RoutedAnnotation = "holdfast.dev/routed"

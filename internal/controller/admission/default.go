@@ -2,6 +2,7 @@ package admission
 
 import (
 	"maps"
+	"strconv"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,9 +24,9 @@ func addOperation(path string, value any) Operation {
 	return Operation{Op: "add", Path: path, Value: value}
 }
 
-// RoutedAnnotationPatch returns the patch operation that annotates a pool as routed.
-func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool) Operation {
-	annotations := map[string]string{v1alpha1.RoutedAnnotation: "true"}
+// RoutedAnnotationPatch returns the patch operation that says whether a pool is for the routed network.
+func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool, isRouted bool) Operation {
+	annotations := map[string]string{v1alpha1.RoutedAnnotation: strconv.FormatBool(isRouted)}
 	maps.Copy(annotations, p.Annotations)
 	return addOperation("/metadata/annotations", annotations)
 }

@@ -10,11 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Defaulter applies the webhook's defaults to objects that were stored while the webhook was unreachable. It
@@ -109,28 +107,6 @@ func (c *Defaulter[T]) forgetDeletedObject(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.attemptsToSkip, name)
-}
-
-// missingDefaults returns the JSON Patch with the defaults that a pool lacks. If all its pods are in
-// Holdfast's routed network, the patch also annotates the pool as routed. Nodes then have routes to the
-// pool's free addresses before the next pod starts.
-func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Operation {
-	missing := admission.PoolDefaultsPatch(pool)
-	addrs, err := r.poolAddresses(pool)
-	_, annotated := pool.Annotations[v1alpha1.RoutedAnnotation]
-	if err != nil || annotated || pool.DeletionTimestamp != nil || !r.hasRoutedAddresses(addrs) {
-		return missing
-	}
-	for _, e := range r.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name) {
-		for _, c := range e.Evidence {
-			b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(c.Addr)))
-			routed := ok && b.Routed.Has(lease.Offset(c.Addr))
-			if c.Pool == pool.Name && !routed {
-				return missing // Another network uses the pool too.
-			}
-		}
-	}
-	return append(missing, admission.RoutedAnnotationPatch(pool))
 }
 
 // reservedIPChanged queues a SpiderReservedIP for defaulting, and the pools whose addresses it concerns.

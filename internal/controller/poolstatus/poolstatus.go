@@ -3,8 +3,8 @@
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
 // left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have
 // (survey.go), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
-// (defaults.go), and gives nodes their numbers for pools with spec.perNode (numbers.go). pace.go decides which
-// changes are written at once, and which are gathered.
+// (defaults.go), tells the routed network's pools from those of LANs (links.go), and gives nodes their numbers for pools
+// with spec.perNode (numbers.go). pace.go decides which changes are written at once, and which are gathered.
 //
 // An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
 // for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
@@ -89,6 +89,7 @@ type reconciler struct {
 	surveyor    *survey.Surveyor
 	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
 	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
+	lanNetworks   watch.Informer[*lanNetwork]
 	events        record.EventRecorder
 	lastingEvents *reconcile.LastingEvents
 
@@ -161,6 +162,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		surveyor:    surveyor,
 
 		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		lanNetworks:   newLANNetworkCache(c.Kube()),
 		events:        caches.Events,
 		lastingEvents: reconcile.NewLastingEvents(caches.Events),
 
@@ -184,6 +186,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { r.coordinators.RunWithContext(ctx) })
+	wg.Go(func() { r.watchLANNetworks(ctx) })
 	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
 		return
 	}
@@ -219,6 +222,9 @@ func (r *reconciler) addEventHandlers() error {
 		return err
 	}
 	if err := r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
+		return err
+	}
+	if err := r.followEvidenceOfLinks(); err != nil {
 		return err
 	}
 	r.countNodes()

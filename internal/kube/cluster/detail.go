@@ -24,7 +24,7 @@ type AddressConfig struct {
 	// Routes are the interface's additional routes in the address's IP family.
 	Routes []Route `json:"routes,omitempty"`
 	// Network and Link record the network that the CNI ADD named, and that network's parent interface or
-	// bridge with its VLAN ID. An endpoint has them only for an address that outlives its pod, as the address of a
+	// bridge with its VLAN ID. An endpoint has the network only for an address that outlives its pod, as the address of a
 	// StatefulSet's pod does. Earlier releases record neither.
 	Network string `json:"network,omitempty"`
 	Link    string `json:"link,omitempty"`
