@@ -111,17 +111,38 @@ func (in *Input) interfacesOnOtherLinks() []string {
 	return nil
 }
 
-// narrowToLink returns the names that are meant for this interface, of a list that applies to all interfaces. A pool
-// of an unknown kind is probably meant for the pod's LAN, so the routed network has it only in doubtful.
+// isRoutedBesideLAN reports whether the interface is in Holdfast's routed network, and the pod has further networks.
+// The controller annotates the pools in use there, so one without the annotation is probably meant for these.
+func (in *Input) isRoutedBesideLAN() bool {
+	return in.RoutedNetwork != "" && in.link() == routedLink && len(in.interfacesOnOtherLinks()) > 0
+}
+
+// checkPoolsAreMeant returns an error if a pod names an address or a pool of an unknown kind for the routed network, and
+// nothing for its other interfaces. Taking a VLAN's pool there would give the node the address of that VLAN's router.
+func (in *Input) checkPoolsAreMeant(where string, pools []*v2beta1.SpiderIPPool) error {
+	if len(pools) == 0 || !in.isRoutedBesideLAN() || slices.ContainsFunc(pools, isDeclaredRouted) {
+		return nil
+	}
+	others, withPools := in.interfacesOnOtherLinks(), in.Decoded.InterfacesWithAnnotatedPools()
+	namesSomething := func(ifname string) bool {
+		return len(in.Decoded.staticAddresses.value[ifname]) > 0 || slices.Contains(withPools, ifname)
+	}
+	if len(in.Decoded.poolsByInterface.value) > 1 || slices.ContainsFunc(others, namesSomething) {
+		return nil
+	}
+	return &InputError{Where: where, Reason: fmt.Sprintf("%s is in the cluster's routed network, so %s is probably meant. If pool %s is for that network, annotate it with %s=true",
+		in.Interface, strings.Join(others, " or "), pools[0].Name, v1alpha1.RoutedAnnotation)}
+}
+
+// narrowToLink returns the names that are meant for this interface, of a list that applies to all interfaces. Those
+// that are probably meant for the pod's LAN are in doubtful.
 func (in *Input) narrowToLink(named poolNameList) (meant, doubtful poolNameList, refused []PoolRefusal) {
 	if !named.isShared || in.link() == unknownLink {
 		return named, poolNameList{}, nil
 	}
-	hasOthers := len(in.interfacesOnOtherLinks()) > 0
-	if named.namedByPod && !hasOthers {
+	if named.namedByPod && len(in.interfacesOnOtherLinks()) == 0 {
 		return named, poolNameList{}, nil // The pod must learn that its annotation cannot be followed.
 	}
-	yields := hasOthers && in.link() == routedLink
 	narrow := func(version int64, names []string) (meant, doubtful []string) {
 		for _, name := range names {
 			pools, err := in.resolvePoolNames(named.source, version, []string{name})
@@ -134,7 +155,7 @@ func (in *Input) narrowToLink(named poolNameList) (meant, doubtful poolNameList,
 			})
 			switch {
 			case err == nil && len(pools) == 0:
-			case err == nil && yields && !slices.ContainsFunc(pools, isDeclaredRouted):
+			case err == nil && in.isRoutedBesideLAN() && !slices.ContainsFunc(pools, isDeclaredRouted):
 				doubtful = append(doubtful, name)
 			default:
 				meant = append(meant, name) // An error is reported when the name is used.

@@ -80,8 +80,12 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 		"ippools mixes them up": {pod: annotations{PoolListAnnotation: `[{"ipv4":["shop"]},{"ipv4":["pods"]}]`},
 			eth0: "!so net1 is probably meant", net1: "!so eth0 is probably meant"},
 
-		"a LAN's address under eth0":  {pod: annotations{AddressesAnnotation: `{"eth0":["10.6.0.9"]}`}, network: "shop", eth0: "!so net1 is probably meant", net1: "shop/"},
-		"a routed address under net1": {pod: annotations{AddressesAnnotation: `{"net1":["10.244.0.9"]}`}, eth0: "pods/", net1: "!so eth0 is probably meant"},
+		"a LAN's address under eth0":                  {pod: annotations{AddressesAnnotation: `{"eth0":["10.6.0.9"]}`}, network: "shop", eth0: "!so net1 is probably meant", net1: "shop/"},
+		"an address of an unused pool under eth0":     {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, network: "shop", eth0: "!annotate it with", net1: "shop/"},
+		"that address without a LAN":                  {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, eth0: "fresh/"},
+		"ippools names an unused pool for eth0 alone": {pod: annotations{PoolListAnnotation: `[{"interface":"eth0","ipv4":["fresh"]}]`}, eth0: "!so net1 is probably meant", net1: "!no element"},
+		"ippools names one for each":                  {pod: annotations{PoolListAnnotation: `[{"ipv4":["fresh"]},{"ipv4":["shop"]}]`}, eth0: "fresh/", net1: "shop/"},
+		"a routed address under net1":                 {pod: annotations{AddressesAnnotation: `{"net1":["10.244.0.9"]}`}, eth0: "pods/", net1: "!so eth0 is probably meant"},
 		"each address in its place": {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"],"net1":["10.7.0.9"]}`}, defaults: []string{"pods6"},
 			eth0: "fresh/pods6", net1: "vlan/"},
 	} {

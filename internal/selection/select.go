@@ -349,10 +349,20 @@ func (in *Input) isIPVersionEnabled(version int64) bool {
 func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	for i := range s.Chosen {
 		if s.Chosen[i].ipVersion() == version {
-			return in.poolsForStaticAddress(&s.Chosen[i], named, namesOfVersion)
+			pools, err := in.poolsForStaticAddress(&s.Chosen[i], named, namesOfVersion)
+			if err = cmp.Or(err, in.checkPoolsAreMeant(s.Chosen[i].From, pools)); err != nil {
+				return nil, err
+			}
+			return pools, nil
 		}
 	}
-	return in.filterNamedPools(s, version, namesOfVersion)
+	pools, err := in.filterNamedPools(s, version, namesOfVersion)
+	if isForThisInterface := named.namedByPod && !named.isShared; isForThisInterface {
+		if err := in.checkPoolsAreMeant(named.source, pools); err != nil {
+			return nil, err
+		}
+	}
+	return pools, err
 }
 
 // filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to

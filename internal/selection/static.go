@@ -276,12 +276,12 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 		}
 	}
 	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
-	refused, cure := without, "add it to spec.ips of a pool"
-	if len(with) > 0 {
-		refused, cure = with, "correct that"
-	}
-	if len(refused) > 0 {
+	if refused := slices.Concat(with, without); len(refused) > 0 {
 		reason += ": " + FormatRefusals(refused)
+	}
+	cure := "add it to spec.ips of a pool"
+	if len(with) > 0 {
+		cure = "correct that"
 	}
 	return nil, &InputError{Where: c.From, Reason: reason + ": " + cure + ", or choose another address"}
 }
