@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -33,6 +34,18 @@ type Refusal struct {
 	LacksMaster bool
 	// IsTransient is set if the kubelet's next attempt will probably succeed.
 	IsTransient bool
+	// At is the time of the kubelet's event. Only [Explainer.Latest] sets it.
+	At time.Time
+
+	// quote is the end of Cause that repeats another project's error.
+	quote string
+}
+
+// WithoutQuote returns the refusal without the error of another project's plugin, which may repeat a credential from
+// its configuration.
+func (r Refusal) WithoutQuote() Refusal {
+	r.Cause, r.quote = strings.TrimSuffix(r.Cause, r.quote), ""
+	return r
 }
 
 // String returns the text of the event.
@@ -65,12 +78,13 @@ type Explainer struct {
 // NewExplainer returns an Explainer, which may be used by many goroutines.
 func NewExplainer() *Explainer {
 	return &Explainer{
-		// The first phrase is containerd's, and the second is CRI-O's.
-		runtime: regexp.MustCompile(`failed to setup network for sandbox "\w+": |failed to create pod network sandbox \S+: `),
+		// The first phrase is containerd's, and the others are CRI-O's, for the ADD and for the CHECK that follows it.
+		runtime: regexp.MustCompile(`failed to setup network for sandbox "\w+": |failed to (?:create pod network|get network status for pod) sandbox \S+: `),
 		wrapper: regexp.MustCompile(`^(?:` + strings.Join([]string{
 			`plugin type="(?P<plugin>[^"]*)"(?: name="[^"]*")? failed \(add\)`,
 			`error adding (?:container to|pod \S+ to CNI) network "(?P<network>[^"]*)"`,
-			`CmdAdd \(shim\)`, `CNI request failed with status \d+: '.*? ERRORED`, `error configuring pod \[\S+\] networking`,
+			`error checking pod \S+ for CNI network "(?P<checked>[^"]*)"`,
+			`Cmd(?:Add|Check) \(shim\)`, `CNI request failed with status \d+: '.*? ERRORED`, `error configuring pod \[\S+\] networking`,
 			`Multus`, `\[\S+\]`, `error loading k8s delegates k8s args`, `failed getting the delegate`,
 			`error in (?:getting k8s network for pod|loading K8s cluster default network from pod annotation)`,
 			`TryLoadPodDelegates|tryLoadK8sPodDefaultNetwork|GetNetworkDelegates|getKubernetesDelegate`,
@@ -86,27 +100,32 @@ func (x *Explainer) Explain(message string) (r Refusal, ok bool) {
 	if found == nil {
 		return r, false
 	}
-	text, _, _ := strings.Cut(message[found[1]:], ": StdinData: ")
-	text, plugin := strings.TrimSuffix(text, "\n'"), ""
+	return x.ExplainError(message[found[1]:]), true
+}
+
+// ExplainError explains the error of a CNI plugin, with any of the words that the runtime and Multus put around it.
+func (x *Explainer) ExplainError(text string) (r Refusal) {
+	text, _, _ = strings.Cut(text, "StdinData: ")
+	text, plugin := strings.TrimSuffix(strings.TrimSuffix(text, ": "), "\n'"), ""
 	for match := x.wrapper.FindStringSubmatch(text); match != nil; match = x.wrapper.FindStringSubmatch(text) {
 		text = text[len(match[0]):]
 		plugin = cmp.Or(match[x.wrapper.SubexpIndex("plugin")], plugin)
-		r.Network = cmp.Or(match[x.wrapper.SubexpIndex("network")], r.Network)
+		r.Network = cmp.Or(match[x.wrapper.SubexpIndex("network")], match[x.wrapper.SubexpIndex("checked")], r.Network)
 	}
-	if strings.HasPrefix(plugin, "multus") && r.Network == "multus-cni-network" { // CRI-O names Multus' own list.
-		r.Network = ""
+	if r.Network == "multus-cni-network" { // CRI-O names Multus' own list.
+		r.Network, plugin = "", cmp.Or(plugin, "multus")
 	}
 	r.Network, text = bounded.Name(r.Network), bounded.Shorten(strings.Join(strings.Fields(text), " "), causeBytes)
 	if _, own, isOwn := strings.Cut(text, ipamPrefix); isOwn {
 		r.Cause = strings.TrimLeft(own, ":; ")
-		return r, true
+		return r
 	}
 	if slices.Contains([]string{"coordinator", "ifacer"}, plugin) && !strings.HasPrefix(text, "failed to find plugin") {
 		r.Cause = text
-		return r, true
+		return r
 	}
 	x.advise(&r, bounded.Name(plugin), text)
-	return r, true
+	return r
 }
 
 // ipamPrefix begins the errors of Holdfast's IPAM. It equals cni.AddFailed, whose package needs Linux.
@@ -135,6 +154,7 @@ func (x *Explainer) Latest(events []*corev1.Event) (r Refusal, ok bool) {
 	if r, ok = x.Explain(ofKubelet.Message); r.LacksMaster && ofAgent != nil {
 		r = Refusal{Cause: ofAgent.Message, LacksMaster: true}
 	}
+	r.At = ofKubelet.LastTimestamp.Time
 	return r, ok
 }
 

@@ -1,13 +1,22 @@
 package refusal
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // wrappings returns the kubelet's messages for an error of Multus: from containerd with the thin and the thick plugin,
@@ -78,4 +87,67 @@ func FuzzEventStaysShort(f *testing.F) {
 			t.Errorf("the event has %d bytes", len(r.String()))
 		}
 	})
+}
+
+func TestFailedCheckOfCRIOIsExplained(t *testing.T) {
+	const crio = `Failed to create pod sandbox: rpc error: code = Unknown desc = failed to get network status for pod sandbox k8s_web_shop_u_0(0a1b): ` +
+		`error checking pod shop_web for CNI network "multus-cni-network": `
+	const check = `DelegateCheck: error invoking ConflistCheck - "crio": conflistCheck: error in getting result from CheckNetworkList: Required prevResult missing`
+	for _, err := range []string{check, `CmdCheck (shim): CNI request failed with status 400: 'ContainerID:"0a1b" Path:"" ERRORED: ` + check + "\n': StdinData: {}"} {
+		got, ok := NewExplainer().Explain(crio + err)
+		if want := "plugin multus has failed: " + check + ". The runtime has"; !ok || got.IsTransient || !strings.HasPrefix(got.String(), want) || !strings.Contains(got.Cure, "disableCheck") {
+			t.Errorf("%s\nbecomes %q", err, got)
+		}
+	}
+}
+
+// The real Multus asks API servers on loopback that are broken or slow.
+func TestOnlyASlowAPIServerMakesAnErrorOfMultusTransient(t *testing.T) {
+	multus := apitest.Program(t, "multus")
+	answer := func(err *apierrors.StatusError) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			status := err.Status()
+			status.APIVersion, status.Kind = "v1", "Status"
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(int(status.Code))
+			_ = json.NewEncoder(w).Encode(status)
+		}
+	}
+	for _, test := range []struct {
+		cure        string
+		serve       http.HandlerFunc
+		isUntrusted bool
+	}{
+		{cure: "The API server rejects its token", serve: answer(apierrors.NewUnauthorized("Unauthorized"))},
+		{cure: "The API server denies it", serve: answer(apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New(`User "multus" cannot get resource "pods"`)))},
+		{cure: "It does not trust the certificate", serve: http.NotFound, isUntrusted: true},
+		{cure: "The node or the API server is busy", serve: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
+	} {
+		server, dir := httptest.NewTLSServer(test.serve), t.TempDir()
+		t.Cleanup(server.Close)
+		kubeconfig := fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c}}],
+			clusters: [{name: c, cluster: {server: %q, insecure-skip-tls-verify: %t}}]}`, server.URL, !test.isUntrusted)
+		if err := os.WriteFile(dir+"/kubeconfig", []byte("---\n"+strings.ReplaceAll(kubeconfig, "\t", " ")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		apitest.Eventually(t, func() string { // On a busy machine, Multus can time out before it has the answer.
+			add := exec.CommandContext(t.Context(), multus)
+			add.Env = []string{"CNI_COMMAND=ADD", "CNI_CONTAINERID=0a1b", "CNI_IFNAME=eth0", "CNI_NETNS=" + dir + "/netns", "CNI_PATH=" + dir,
+				"CNI_ARGS=K8S_POD_NAMESPACE=shop;K8S_POD_NAME=web;K8S_POD_UID=u"}
+			add.Stdin = strings.NewReader(fmt.Sprintf(`{"cniVersion": "0.3.1", "name": "multus-cni-network", "type": "multus", "kubeconfig": %q, "cniDir": %q,
+				"delegates": [{"cniVersion": "0.3.1", "name": "cluster", "type": "absent"}]}`, dir+"/kubeconfig", dir))
+			out, _ := add.Output()
+			var printed struct{ Msg string }
+			if err := json.Unmarshal(out, &printed); err != nil {
+				return fmt.Sprintf("%v: %s", err, out)
+			}
+			t.Log(printed.Msg)
+			for _, message := range wrappings(printed.Msg) {
+				if got, _ := NewExplainer().Explain(message); !strings.HasPrefix(got.Cure, test.cure) || got.IsTransient != strings.HasSuffix(test.cure, "busy") {
+					return fmt.Sprintf("%s\nbecomes %+v, want %q", message, got, test.cure)
+				}
+			}
+			return ""
+		})
+	}
 }

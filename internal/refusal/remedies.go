@@ -13,7 +13,10 @@ type remedy struct {
 	lacksMaster, isTransient bool
 }
 
+// remedies returns the remedies in the order in which they are tried. The transient ones are last, because Multus wraps
+// a permanent error in the same words as a timeout.
 func remedies() []remedy {
+	const renewCredentials = "Restart the pod that installs the plugin on this node. For Multus, `kubectl holdfast status` says whether there is one"
 	says := regexp.MustCompile
 	return []remedy{{
 		says: says(`^(?:failed to lookup master "[^"]*": )?Link not found$`), lacksMaster: true,
@@ -52,21 +55,37 @@ func remedies() []remedy {
 		says: says(`executable file not found`),
 		cure: "Install the program on the node. For the thick Multus, add its directory to the chart's value multus.multusCNI.daemon.programHostPaths",
 	}, {
-		says: says(`^error waiting for pod|context deadline exceeded|Client\.Timeout`), isTransient: true,
-		cure: "The node or the API server is busy, and the kubelet tries again",
-	}, {
-		says: says(`^failed to send CNI request|Daemon not reachable|Unauthorized$`),
+		says: says(`^failed to send CNI request|Daemon not reachable`),
 		cure: "Multus does not work on this node: `kubectl holdfast status` says why",
+	}, {
+		says: says(`Unauthorized$|asked for the client to provide credentials`),
+		cure: "The API server rejects its token. " + renewCredentials,
+	}, {
+		says: says(`\bx509: `),
+		cure: "It does not trust the certificate of the API server. " + renewCredentials,
+	}, {
+		says: says(` is forbidden: `),
+		cure: "The API server denies it the request: correct the role or the policy that the error names",
+	}, {
+		says: says(`^DelegateCheck: `),
+		cure: "The runtime has Multus check the cluster's network, also for a pod whose eth0 is in another. " +
+			"Make Multus' configuration a list with \"disableCheck\": true, or use the network as net1",
+	}, {
+		says: says(`context deadline|Client\.Timeout|^error waiting for pod: .*(?:timeout|timed out|connection re(?:fused|set)|too many requests|unable to handle|EOF$|not found$)`),
+		cure: "The node or the API server is busy, and the kubelet tries again", isTransient: true,
 	}}
 }
 
 // advise sets the cause and the cure for the error of a plugin that is not Holdfast's.
 func (x *Explainer) advise(r *Refusal, plugin, text string) {
-	r.Cause = "plugin " + cmp.Or(plugin, "of the network") + " has failed: " + text
+	r.quote = ": " + text
+	r.Cause = "plugin " + cmp.Or(plugin, "of the network") + " has failed" + r.quote
 	r.Cure = "Correct what it names, in the network or on the node. The kubelet tries again"
 	for _, known := range x.remedies {
 		if match := known.says.FindStringSubmatchIndex(text); match != nil {
-			r.Cause = cmp.Or(string(known.says.ExpandString(nil, known.cause, text, match)), r.Cause)
+			if known.cause != "" {
+				r.Cause, r.quote = string(known.says.ExpandString(nil, known.cause, text, match)), ""
+			}
 			r.Cure, r.LacksMaster, r.IsTransient = known.cure, known.lacksMaster, known.isTransient
 			return
 		}
