@@ -3,28 +3,50 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
+
+// releasePlan says what the release of an address does. A dry run and the real one have the same plan.
+type releasePlan struct {
+	// reason says why the address can be released.
+	reason string
+	// others are the addresses that are released with it, each with its interface.
+	others []string
+	// endpoint is the SpiderEndpoint to delete. If it is nil, the agent of node releases the address.
+	endpoint *lease.Endpoint
+	node     string
+}
 
 func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
 	var dry dryRun
+	withOthers := false
 	cmd := &cobra.Command{
 		Use:   "release ADDRESS",
 		Short: "Release an address that is not released by itself",
 		Long: "Release an address, so that other pods can get it. It is refused while a pod, its sandbox or a StatefulSet\n" +
 			"needs the address. Agents release addresses of pods that are gone by themselves: this makes them look at once.\n" +
-			"It also releases an address that a StatefulSet retains after it was scaled down or deleted, one that awaits its\n" +
-			"first pod after an export or a backup, and one that was set aside because an external host used it.",
+			"It also releases an address that was set aside because an external host used it. For one that a StatefulSet retains\n" +
+			"after it was scaled down or deleted, or that awaits its first pod after an export or a backup, it deletes the pod's\n" +
+			"SpiderEndpoint.\n\n" +
+			"The addresses of one pod, of both IP versions and all interfaces, can only be released together. If the pod has\n" +
+			"others, the command lists them and releases nothing, unless you add --with-others.",
 		Example: `  # Would this address be released?
   kubectl holdfast release 10.6.168.101 --dry-run
   # Release it
-  kubectl holdfast release 10.6.168.101`,
+  kubectl holdfast release 10.6.168.101
+  # Release it, and the other addresses of its pod
+  kubectl holdfast release 10.6.168.101 --with-others`,
 		Args:              requireArgs(1, 1, "10.6.168.101"),
 		ValidArgsFunction: onlyFirst(s.completeAddresses()),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -32,59 +54,125 @@ func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
 			if !ok {
 				return fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", args[0])
 			}
-			r, err := s.newClusterReader()
-			if err != nil {
-				return err
-			}
-			namespace, err := s.selectedNamespace()
-			if err != nil {
-				return err
-			}
-			found, err := requireKnownAddress(r.RecordsOfAddress(cmd.Context(), addr, namespace))
-			if err != nil {
-				return err
-			}
-			done, err := releaseAddressUnlessNeeded(cmd.Context(), r, found, dry)
-			if err != nil {
-				return fmt.Errorf("%s stays in use: %w", addr, err)
-			}
-			suffix := ""
-			if dry.isSet() {
-				suffix = " (dry run)"
-			}
-			fmt.Fprintf(s.Out, "%s released%s: %s\n", addr, suffix, replaceControlChars(done))
-			return nil
+			return s.releaseAddress(cmd.Context(), addr, withOthers, dry)
 		},
 	}
 	addDryRunFlag(cmd, &dry)
+	cmd.Flags().BoolVar(&withOthers, "with-others", false, "also release the other addresses of the same pod")
 	return cmd
 }
 
-// releaseAddressUnlessNeeded releases the only address in records.Addresses, and returns the reason why the
-// address could be released. If the address is still needed, the error names the pod, virtual machine or
-// object that needs it.
-func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, dry dryRun) (reason string, err error) {
-	a := records.DescribeAddresses(records.Addresses...)[0]
-	deleteEndpoint := func() error {
-		if dry == dryRunClient {
-			return nil
-		}
-		return r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dry.isSet())
+func (s *cliSession) releaseAddress(ctx context.Context, addr netip.Addr, withOthers bool, dry dryRun) error {
+	r, err := s.newClusterReader()
+	if err != nil {
+		return err
 	}
+	namespace, err := s.selectedNamespace()
+	if err != nil {
+		return err
+	}
+	found, err := requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
+	if err != nil {
+		return err
+	}
+	plan, err := planRelease(ctx, r, found)
+	switch {
+	case err != nil:
+	case len(plan.others) > 0 && !withOthers:
+		err = fmt.Errorf("the other addresses of its pod would go with it: %s. To release them all, add --with-others", strings.Join(plan.others, ", "))
+	case plan.endpoint != nil && dry != dryRunClient:
+		err = r.DeleteEndpoint(ctx, plan.endpoint, dry.isSet())
+	case !dry.isSet():
+		plan.reason, err = r.ReleaseAddressOnNode(ctx, plan.node, addr, false)
+	}
+	if err != nil {
+		return fmt.Errorf("%s is not released: %w", addr, err)
+	}
+	released := "released"
+	if dry.isSet() {
+		released += " (dry run)"
+	}
+	fmt.Fprintf(s.Out, "%s %s: %s\n", addr, released, replaceControlChars(plan.reason))
+	for _, other := range plan.others {
+		fmt.Fprintf(s.Out, "%s %s with it\n", replaceControlChars(other), released)
+	}
+	return nil
+}
+
+// planRelease plans the release of the only address in records.Addresses, and changes nothing. If the address is still
+// needed, the error names the pod, virtual machine or object that needs it.
+func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressRecords) (releasePlan, error) {
+	a := records.DescribeAddresses(records.Addresses...)[0]
+	pod, isKeptByEndpoint := a.Namespace+"/"+a.Pod, a.Awaited || a.Retained
 	switch {
 	case a.State == inventory.Free:
-		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
+		return releasePlan{}, errors.New("it is free already")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
-		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
-	case a.Awaited && a.State != inventory.AssignedToPod:
-		return "SpiderEndpoint " + a.Namespace + "/" + a.Pod + " had kept it for its first pod, and is deleted with all its addresses", deleteEndpoint()
-	case a.Retained && a.State != inventory.AssignedToPod:
-		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, deleteEndpoint()
+		return releasePlan{}, fmt.Errorf("%s keeps it from pods", a.KeptBy)
+	case isKeptByEndpoint && isUsedByPod(a):
+		return releasePlan{}, fmt.Errorf("pod %s has it: delete the pod, and try again when it is gone", pod)
+	case a.Awaited:
+		return planDeletionOfEndpoint(ctx, r, records, a, "SpiderEndpoint "+pod+" had kept it for its first pod, and is deleted with all its addresses")
+	case a.Retained:
+		return planDeletionOfEndpoint(ctx, r, records, a, "its StatefulSet had asked to keep it for "+pod)
 	case a.Wanted:
-		return "", fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
+		return releasePlan{}, fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
 			a.KeptBy, renumber.Command(cmp.Or(a.Namespace, "default"), a.Address))
 	case a.Node == "":
-		return "", fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
+		return releasePlan{}, fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
-	return r.ReleaseAddressOnNode(ctx, a.Node, a.Address, dry.isSet())
+	return planReleaseOnNode(ctx, r, records, a)
+}
+
+func isUsedByPod(a inventory.AddressDescription) bool {
+	return a.State == inventory.AssignedToPod || a.State == inventory.AwaitingPodStart
+}
+
+// planDeletionOfEndpoint plans the release of all addresses that the SpiderEndpoint of an absent pod keeps or requests.
+func planDeletionOfEndpoint(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, a inventory.AddressDescription, reason string) (releasePlan, error) {
+	i := slices.IndexFunc(records.Endpoints, func(e lease.Endpoint) bool { return e.Namespace == a.Namespace && e.Pod == a.Pod })
+	if i < 0 {
+		return releasePlan{}, reader.ErrChanged
+	}
+	plan := releasePlan{reason: reason, endpoint: &records.Endpoints[i]}
+	for _, listed := range plan.endpoint.Addresses {
+		if listed.Addr == a.Address || slices.Contains(plan.endpoint.Refused, listed.Addr) {
+			continue
+		}
+		found, err := r.RecordsOfAddress(ctx, listed.Addr, a.Namespace)
+		if err != nil {
+			return plan, err
+		}
+		other := found.DescribeAddresses(listed.Addr)[0]
+		if isOwn := other.Namespace == a.Namespace && other.Pod == a.Pod; isOwn && isUsedByPod(other) {
+			return plan, fmt.Errorf("%s would go with it, and pod %s/%s has that: delete the pod, and try again when it is gone", listed.Addr, a.Namespace, a.Pod)
+		}
+		plan.others = append(plan.others, fmt.Sprintf("%s (%s)", listed.Addr, listed.Interface))
+	}
+	return plan, nil
+}
+
+// planReleaseOnNode asks the agent in a dry run. It releases all addresses of a pod that is gone.
+func planReleaseOnNode(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, a inventory.AddressDescription) (plan releasePlan, err error) {
+	plan.node = a.Node
+	if plan.reason, err = r.ReleaseAddressOnNode(ctx, a.Node, a.Address, true); err != nil {
+		return plan, err
+	}
+	plan.others, err = othersInJournal(records.Journals[a.Node], a.Address)
+	return plan, err
+}
+
+// othersInJournal returns the other addresses of the pod that has an address. A quarantined one has no pod.
+func othersInJournal(journal []inventory.JournalEntry, addr netip.Addr) (others []string, err error) {
+	i := slices.IndexFunc(journal, func(e inventory.JournalEntry) bool { return e.Addr == addr })
+	if i < 0 {
+		return nil, reader.ErrChanged
+	}
+	hasPod := func(e *inventory.JournalEntry) bool { return e.State == lease.Assigned || e.State == lease.Placing }
+	for _, e := range journal {
+		if e.Addr != addr && e.Owner.PodUID == journal[i].Owner.PodUID && hasPod(&e) && hasPod(&journal[i]) {
+			others = append(others, fmt.Sprintf("%s (%s)", e.Addr, e.Owner.Interface))
+		}
+	}
+	return others, nil
 }

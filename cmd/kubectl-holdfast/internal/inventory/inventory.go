@@ -298,7 +298,7 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 	}
 	a.Wanted, a.Retained, a.Awaited = verdict == keep.Wanted, verdict == keep.Retained, verdict == keep.Awaited
 	set, ordinal, _ := identity.SplitStatefulSetPodName(h.Name)
-	release := fmt.Sprintf("kubectl delete se %s -n %s releases it", h.Name, h.Namespace)
+	release := fmt.Sprintf("kubectl delete se %s -n %s releases all its addresses", h.Name, h.Namespace)
 	switch {
 	case a.Awaited:
 		a.KeptBy = fmt.Sprintf("SpiderEndpoint %s from an export or a backup, for its first pod (%s)", name, release)

@@ -8,7 +8,10 @@ import (
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // ReleaseAddressOnNode asks the agent of a node to release an address, and returns the agent's explanation.
@@ -43,12 +46,21 @@ func (r *Reader) ReleaseAddressOnNode(ctx context.Context, node string, addr net
 	return result.Reason, nil
 }
 
-// DeleteEndpoint deletes a pod's SpiderEndpoint, so that the controller releases the pod's addresses. It is
-// meant for addresses that were kept after the pod's StatefulSet was scaled down or deleted.
-func (r *Reader) DeleteEndpoint(ctx context.Context, namespace, pod string, dryRun bool) error {
-	o := metav1.DeleteOptions{}
+// ErrChanged means that a record has changed since the command has judged it.
+var ErrChanged = errors.New("its records have changed meanwhile: run the command again")
+
+// DeleteEndpoint deletes a pod's SpiderEndpoint, so that the controller releases the pod's addresses. It returns
+// [ErrChanged] if the endpoint is no longer as it was read, because a new pod may have taken it over.
+func (r *Reader) DeleteEndpoint(ctx context.Context, e *lease.Endpoint, dryRun bool) error {
+	o := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{ResourceVersion: &e.Version}}
 	if dryRun {
 		o.DryRun = []string{metav1.DryRunAll}
 	}
-	return r.explainAPIError("SpiderEndpoint "+namespace+"/"+pod, r.kinds.Endpoints(namespace).Delete(ctx, pod, o))
+	switch err := r.kinds.Endpoints(e.Namespace).Delete(ctx, e.Pod, o); {
+	case apierrors.IsConflict(err):
+		return ErrChanged
+	case err != nil:
+		return fmt.Errorf("delete SpiderEndpoint %s/%s: %w", e.Namespace, e.Pod, err)
+	}
+	return nil
 }
