@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -29,6 +30,8 @@ type renumberFlags struct {
 	pool, ifname string
 	dryRun       dryRun
 	cancel       bool
+	// namespace is the value of -n. It is empty without that flag.
+	namespace string
 }
 
 // keptAddress is an address that the arguments select.
@@ -47,7 +50,10 @@ func (s *cliSession) newRenumberCommand() *cobra.Command {
 		Use:   "renumber ADDRESS | pod/NAME | statefulset/NAME | vm/NAME | pool/NAME ...",
 		Short: "Give pods that keep their addresses new ones at their next restart",
 		Long: "Give a pod, the pods of a StatefulSet or a virtual machine another address at the next restart. Nothing is\n" +
-			"restarted. If no new address can be had then, the pod keeps its old one, and the request stands.",
+			"restarted. If no new address can be had then, the pod keeps its old one, and the request stands.\n\n" +
+			"The command lists each address that it marks. An address stands for itself alone, and a pod for both IP versions.\n" +
+			"A pool stands for its kept addresses in all namespaces, unless you name one with -n. The requests are annotations of\n" +
+			"the pools, and replace earlier requests for the same addresses.",
 		Example: `  # Another address for one pod
   kubectl holdfast renumber pod/db-0
   # Addresses of another pool for a StatefulSet
@@ -57,6 +63,7 @@ func (s *cliSession) newRenumberCommand() *cobra.Command {
 		Args:              requireArgs(1, 1000, "pod/db-0"),
 		ValidArgsFunction: s.completeSubject([]string{pods, "statefulset", machines, pools}, []string{pods}),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			f.namespace = *s.flags.Namespace
 			return s.renumberAddresses(cmd.Context(), withKindJoined(args), f)
 		},
 	}
@@ -78,12 +85,17 @@ func (s *cliSession) renumberAddresses(ctx context.Context, args []string, f ren
 		return err
 	}
 	var kept []keptAddress
+	isSelected := map[netip.Addr]bool{}
 	for _, arg := range args {
 		more, err := findKeptAddresses(ctx, r, namespace, arg, f)
 		if err != nil {
 			return err
 		}
-		kept = append(kept, more...)
+		for _, k := range more {
+			if !isSelected[k.Address] {
+				kept, isSelected[k.Address] = append(kept, k), true
+			}
+		}
 	}
 	var pods []*corev1.Pod
 	for _, k := range kept {
@@ -144,7 +156,7 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 			return nil, err
 		}
 	case isPool:
-		namespace = ""
+		namespace = f.namespace
 	case !hasKind || canonicalKind(kind) == "pod":
 		if name, err = r.FindEndpointNameOfPod(ctx, namespace, cmp.Or(name, kind)); err != nil {
 			return nil, err
@@ -420,13 +432,8 @@ func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools 
 	if len(lines) == 0 {
 		lines = []string{"No request is pending."}
 	}
-	if f.dryRun == dryRunClient {
-		clear(patches)
-	}
-	for pool, annotations := range patches {
-		if err := r.PatchPoolAnnotations(ctx, pool, annotations, f.dryRun.isSet()); err != nil {
-			return err
-		}
+	if err := patchPools(ctx, r, patches, f.dryRun); err != nil {
+		return err
 	}
 	switch {
 	case f.dryRun.isSet():
@@ -438,6 +445,25 @@ func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools 
 	}
 	for _, line := range lines {
 		fmt.Fprintln(s.Out, replaceControlChars(line))
+	}
+	return nil
+}
+
+// patchPools sets annotations of pools. It first tries all in a dry run, so that a refusal for one pool changes no other.
+func patchPools(ctx context.Context, r *reader.Reader, patches map[string]map[string]*string, dry dryRun) error {
+	if dry == dryRunClient {
+		return nil
+	}
+	pools := slices.Sorted(maps.Keys(patches))
+	for _, pool := range pools {
+		if err := r.PatchPoolAnnotations(ctx, pool, patches[pool], true); err != nil {
+			return err
+		}
+	}
+	for i := 0; i < len(pools) && !dry.isSet(); i++ {
+		if err := r.PatchPoolAnnotations(ctx, pools[i], patches[pools[i]], false); err != nil {
+			return fmt.Errorf("%d of %d pools are changed, so run the command again: %w", i, len(pools), err)
+		}
 	}
 	return nil
 }

@@ -356,3 +356,28 @@ func orphanAndExpire(a, b *node) {
 	a.ok("release", released.addrs[0])
 	a.await("both addresses are released", func() bool { return !a.isPinned(expired.addrs[0]) && !a.isPinned(released.addrs[0]) })
 }
+
+func TestRenumberMarksOnlyWhatWasNamedAndAllOrNothing(t *testing.T) {
+	c := newCluster(t, "marks")
+	c.createSetWithPool("first", "10.155.30.1-10.155.30.9", 1)
+	c.createSetWithPool("second", "10.155.31.1-10.155.31.9", 1)
+	a := c.node("marks-a")
+	first := a.startMember("first-0")
+	a.startMember("second-0")
+	c.says("renumber pool/renumber-first -n default", 1, "keeps no such address")
+	if lines := c.ok("renumber", "pool/renumber-first", first.addrs[0], "--dry-run"); len(lines) != 2 {
+		t.Errorf("one address has the lines %q", lines)
+	}
+
+	c.must(c.kubectl("create", "clusterrole", "marks-read", "--verb=get,list", "--resource=*.*"))
+	c.must(c.kubectl("create", "clusterrole", "marks-patch", "--verb=patch", "--resource=spiderippools", "--resource-name=renumber-first"))
+	for _, role := range []string{"marks-read", "marks-patch"} {
+		c.must(c.kubectl("create", "clusterrolebinding", role, "--clusterrole", role, "--user=marks"))
+	}
+	c.await("the user may renumber in the first pool", func() bool {
+		code, _, _ := c.run("renumber", "first-0", "--as=marks", "--dry-run")
+		return code == 0
+	})
+	c.says("renumber first-0 second-0 --as=marks", 1, "pool renumber-second, which cannot be changed")
+	c.says("renumber first-0 --cancel", 0, "No request is pending")
+}
