@@ -6,7 +6,7 @@ body:
     id: happened
     attributes:
       label: What happened, and what did you expect?
-      description: For a pod that does not start, add the last events of `kubectl describe pod`.
+      description: For a pod that does not start, add the output of `kubectl holdfast why POD`. Look at it first, because it may quote the error of another plugin.
     validations: {required: true}
   - type: textarea
     id: steps
@@ -16,7 +16,7 @@ body:
     id: report
     attributes:
       label: Report
-      description: Attach the file that `kubectl holdfast report` makes. It has no secrets and no environments of your pods.
+      description: Attach the file that `kubectl holdfast report` makes. It takes only fields that are known to be safe, and no commands, variables or messages of your applications. It does have your addresses, and the names of your pods, namespaces and nodes, and this issue is public.
     validations: {required: true}
   - type: input
     id: platform

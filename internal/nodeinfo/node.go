@@ -1,13 +1,10 @@
 package nodeinfo
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 )
 
@@ -63,30 +60,4 @@ func readLimited(path string) ([]byte, error) {
 	}
 	defer file.Close()
 	return io.ReadAll(io.LimitReader(file, maxFileBytes))
-}
-
-// WithoutSecrets decodes a CNI configuration, and removes the values whose keys may name a credential, such as
-// Calico's k8s_auth_token. Of a text that is not JSON, it returns only the length.
-func WithoutSecrets(configuration []byte) any {
-	var decoded any
-	if json.Unmarshal(configuration, &decoded) != nil {
-		return fmt.Sprintf("(%d bytes that are not JSON)", len(configuration))
-	}
-	return removeSecrets(decoded, regexp.MustCompile(`(?i)token|passw|secret|credential|auth|key$|key_?data`))
-}
-
-func removeSecrets(value any, isSecret *regexp.Regexp) any {
-	switch value := value.(type) {
-	case []any:
-		for _, element := range value {
-			removeSecrets(element, isSecret)
-		}
-	case map[string]any:
-		for key, member := range value {
-			if removeSecrets(member, isSecret); isSecret.MatchString(key) {
-				value[key] = "(removed)"
-			}
-		}
-	}
-	return value
 }

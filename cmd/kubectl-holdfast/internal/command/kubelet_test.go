@@ -32,6 +32,9 @@ func startKubelet(t *testing.T) int32 {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/containerLogs/") {
 			fmt.Fprintln(w, "a line of the log")
+			if strings.HasSuffix(r.URL.Path, "/daemon") {
+				fmt.Fprint(w, secretLog)
+			}
 			return
 		}
 		if err := exec(w, r); err != nil {
@@ -102,6 +105,8 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 			node.Links = append(node.Links, nodeinfo.Link{Name: name, Type: "device"})
 		}
 		node.Links[0].Addresses = []netip.Prefix{netip.MustParsePrefix("10.6.0.3/16")}
+		// An agent of an earlier release removes only the keys that look like credentials.
+		node.Configurations = map[string]any{"10-calico.conf": json.RawMessage(secretConfiguration)}
 		return json.NewEncoder(out).Encode(node)
 	}
 	if len(command) < 3 || command[0] != "/usr/local/bin/holdfast" {

@@ -26,9 +26,11 @@ func (s *cliSession) newBugReportCommand(version string) *cobra.Command {
 		Use:   "report",
 		Short: "Write all records of the addresses into one file, for a bug report",
 		Long: "Write the objects of Holdfast and its networks, the journals and metrics of its agents, the logs of agents, controller\n" +
-			"and Multus, the nodes' CNI files, links and routes, and the results of status and check into one ZIP file. Secrets,\n" +
-			"credentials in CNI files, and environments and commands of pods stay out. Names and addresses are in it: look at it\n" +
-			"before you publish it. Agents that do not answer within ten seconds are left out, and missing.txt names them.",
+			"and Multus, the nodes' CNI files, links and routes, and the results of status and check into one new ZIP file.\n\n" +
+			"It takes only what is known to be safe: names, addresses, known keys of labels, annotations and CNI files, and the\n" +
+			"texts that Holdfast has written. Commands and variables of pods stay out, and so do the messages of other programs,\n" +
+			"apart from the known causes of a pod without a network. The names of all pods, namespaces and nodes are in it: look at\n" +
+			"it before you publish it. Agents that do not answer within ten seconds are left out, and missing.txt names them.",
 		Example: `  # Into a file with the time in its name
   kubectl holdfast report
   # Into a certain file
@@ -88,13 +90,6 @@ func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string,
 	found := <-checked
 	text, errJSON := json.MarshalIndent(found, "", "  ")
 	if err = errors.Join(err, errJSON, add("check.json", text), add("version.txt", []byte("kubectl-holdfast "+version+"\n"))); err != nil {
-		return nil, err
-	}
-	if status, failed := readStatus(ctx, r); failed != nil {
-		missing = append(missing, "status.json: "+failed.Error())
-	} else if text, errJSON = json.MarshalIndent(status, "", "  "); errJSON != nil {
-		return nil, errJSON
-	} else if err := add("status.json", text); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {

@@ -8,15 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
 )
@@ -25,24 +22,29 @@ const (
 	// bugReportLinesPerLog is how many lines of each log a report includes.
 	bugReportLinesPerLog = 10000
 	// networkContainer is the container beside the agent that sees the node's CNI files.
-	networkContainer = "node-network"
+	networkContainer    = "node-network"
+	controllerContainer = "controller"
 )
 
 // CollectBugReport calls add with each file of a bug report, one at a time. It returns the files that could not be
 // fetched, with the reasons.
 func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, content []byte) error) (missing []string, err error) {
-	w := &bugReportWriter{Reader: r, add: add}
+	// Each of the two lists has a file, which names its error.
+	pools, _ := r.pools(ctx)
+	daemons, _ := r.chartPods(ctx, "", chartSelector)
+	w := &bugReportWriter{Reader: r, safe: newRedactor(pools, daemons), add: add}
 	var calls sync.WaitGroup
 	calls.Go(func() { w.writeAllObjects(ctx) })
 	calls.Go(func() {
 		settings, err := r.settings(ctx)
-		w.writeJSON("settings.json", settings.files, err)
+		w.writeJSON("settings.json", w.safe.settings(settings.files), err)
 	})
 	calls.Go(func() {
 		version, err := r.kube.REST().Get().AbsPath("/version").DoRaw(ctx)
 		w.writeFile("kubernetes.json", version, r.explainAPIError("the version of the API server", err))
 	})
 	calls.Go(func() { w.writeFilesOfDaemons(ctx) })
+	calls.Go(func() { w.writeStatus(ctx) })
 	calls.Wait()
 	slices.Sort(w.missing)
 	return w.missing, errors.Join(w.writeErrors...)
@@ -51,6 +53,7 @@ func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, con
 // bugReportWriter collects the files of a bug report from concurrent reads.
 type bugReportWriter struct {
 	*Reader
+	safe    *redactor
 	mu      sync.Mutex
 	add     func(name string, content []byte) error
 	missing []string
@@ -84,95 +87,63 @@ func (w *bugReportWriter) writeAllObjects(ctx context.Context) {
 		return listOnce[*v2beta1.SpiderMultusConfig](ctx, w.snapshot, selected{kind: "configs"}, w.kinds.MultusConfigs("").List)
 	}
 	var calls sync.WaitGroup
-	calls.Go(func() { w.writeObjects("spiderippools", redactAll(w.pools(ctx))) })
-	calls.Go(func() { w.writeObjects("spiderreservedips", redactAll(w.reservations(ctx))) })
-	calls.Go(func() { w.writeObjects("spidersubnets", redactAll(w.subnets(ctx))) })
-	calls.Go(func() { w.writeObjects("spiderendpoints", redactAll(w.endpoints(ctx, "", ""))) })
-	calls.Go(func() { w.writeObjects("spidermultusconfigs", redactAll(configs(ctx))) })
-	calls.Go(func() { w.writeObjects("network-attachment-definitions", redactAll(w.networks(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("spidercoordinators", redactAll(w.coordinators(ctx))) })
-	calls.Go(func() { w.writeObjects("ipblocks", redactAll(w.blocks(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("pods", redactAll(w.pods(ctx, "", "", ""))) })
-	calls.Go(func() { w.writeObjects("statefulsets", redactAll(w.statefulSets(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("nodes", redactAll(w.nodes(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("events", redactAll(w.events(ctx, "", "type=Warning"))) })
+	calls.Go(func() { w.writeObjects("spiderippools", listOf(w.pools(ctx))) })
+	calls.Go(func() { w.writeObjects("spiderreservedips", listOf(w.reservations(ctx))) })
+	calls.Go(func() { w.writeObjects("spidersubnets", listOf(w.subnets(ctx))) })
+	calls.Go(func() { w.writeObjects("spiderendpoints", listOf(w.endpoints(ctx, "", ""))) })
+	calls.Go(func() { w.writeObjects("spidermultusconfigs", listOf(configs(ctx))) })
+	calls.Go(func() { w.writeObjects("network-attachment-definitions", listOf(w.networks(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("spidercoordinators", listOf(w.coordinators(ctx))) })
+	calls.Go(func() { w.writeObjects("ipblocks", listOf(w.blocks(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("pods", listOf(w.pods(ctx, "", "", ""))) })
+	calls.Go(func() { w.writeObjects("statefulsets", listOf(w.statefulSets(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("nodes", listOf(w.nodes(ctx, ""))) })
+	calls.Go(func() { w.writeObjects("events", listOf(w.events(ctx, "", "type=Warning"))) })
 	calls.Wait()
 }
 
-// redactedList is the content of a file of objects, or the error of their list.
-type redactedList struct {
-	items []any
+// objectList has the objects of a kind, or the error of their list.
+type objectList struct {
+	items []metav1.Object
 	err   error
 }
 
-func redactAll[T runtime.Object](objects []T, err error) redactedList {
-	list := redactedList{items: []any{}, err: err}
+func listOf[T metav1.Object](objects []T, err error) objectList {
+	list := objectList{err: err}
 	for _, o := range objects {
-		list.items = append(list.items, redactObject(o))
+		list.items = append(list.items, o)
 	}
 	return list
 }
 
 // writeObjects writes the objects of a kind. A cluster may lack some kinds, and then has none of their objects.
-func (w *bugReportWriter) writeObjects(name string, list redactedList) {
+func (w *bugReportWriter) writeObjects(name string, list objectList) {
 	err := w.explainAPIError(name, list.err)
 	if name == "spidersubnets" || name == "network-attachment-definitions" {
 		err = ignoreMissingKind(err)
 	}
-	w.writeJSON("objects/"+name+".json", list.items, err)
-}
-
-// redactObject returns an object without data that may be secret. For a pod or StatefulSet, it copies only
-// the fields that are known to be safe. Containers, commands and environment variables are left out.
-func redactObject(o runtime.Object) any {
-	switch o := o.(type) {
-	case *corev1.Pod:
-		return &corev1.Pod{
-			ObjectMeta: redactMeta(&o.ObjectMeta),
-			Spec:       corev1.PodSpec{NodeName: o.Spec.NodeName, HostNetwork: o.Spec.HostNetwork, NodeSelector: o.Spec.NodeSelector},
-			Status: corev1.PodStatus{
-				Phase: o.Status.Phase, Conditions: o.Status.Conditions, PodIP: o.Status.PodIP, PodIPs: o.Status.PodIPs,
-				HostIP: o.Status.HostIP, StartTime: o.Status.StartTime,
-			},
+	items := []any{}
+	for _, o := range list.items {
+		if safe := w.safe.object(o); safe != nil {
+			items = append(items, safe)
 		}
-	case *appsv1.StatefulSet:
-		return &appsv1.StatefulSet{
-			ObjectMeta: redactMeta(&o.ObjectMeta),
-			Spec: appsv1.StatefulSetSpec{
-				Replicas: o.Spec.Replicas, Ordinals: o.Spec.Ordinals,
-				Template: corev1.PodTemplateSpec{ObjectMeta: redactMeta(&o.Spec.Template.ObjectMeta)},
-			},
+	}
+	w.writeJSON("objects/"+name+".json", items, err)
+}
+
+// writeStatus writes the result of `kubectl holdfast status`, which quotes the status of pods.
+func (w *bugReportWriter) writeStatus(ctx context.Context) {
+	c, err := w.ReadHealth(ctx)
+	if err != nil {
+		w.writeFile("status.json", nil, err)
+		return
+	}
+	for _, pods := range c.Pods {
+		for i, pod := range pods {
+			pods[i] = &corev1.Pod{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec, Status: w.safe.daemonStatus(pod)}
 		}
-	case *nadv1.NetworkAttachmentDefinition:
-		return map[string]any{"metadata": redactMeta(&o.ObjectMeta), "config": nodeinfo.WithoutSecrets([]byte(o.Spec.Config))}
 	}
-	copied := o.DeepCopyObject().(metav1.Object)
-	copied.SetAnnotations(networkAnnotations(copied.GetAnnotations()))
-	if c, ok := copied.(*v2beta1.SpiderMultusConfig); ok { // The definitions have these texts, without their secrets.
-		c.Spec.CustomCNI, c.Spec.ChainCNIJSONData = "", nil
-	}
-	return copied
-}
-
-func redactMeta(m *metav1.ObjectMeta) metav1.ObjectMeta {
-	return metav1.ObjectMeta{
-		Namespace: m.Namespace, Name: m.Name, UID: m.UID, ResourceVersion: m.ResourceVersion, Generation: m.Generation, Labels: m.Labels,
-		CreationTimestamp: m.CreationTimestamp, DeletionTimestamp: m.DeletionTimestamp, OwnerReferences: m.OwnerReferences,
-		Finalizers: m.Finalizers, Annotations: networkAnnotations(m.Annotations),
-	}
-}
-
-// networkAnnotations returns only the annotations about addresses and networks. Other annotations may contain
-// secrets: for example, `kubectl apply` stores the whole object in an annotation.
-func networkAnnotations(annotations map[string]string) map[string]string {
-	kept := maps.Clone(annotations)
-	maps.DeleteFunc(kept, func(key, _ string) bool {
-		domain, _, _ := strings.Cut(key, "/")
-		return !slices.ContainsFunc([]string{"spidernet.io", "holdfast.dev", "cni.cncf.io", "multus-cni.io", "kubevirt.io"}, func(known string) bool {
-			return domain == known || strings.HasSuffix(domain, "."+known)
-		})
-	})
-	return kept
+	w.writeJSON("status.json", new(health.Judge(c)), nil)
 }
 
 // writeFilesOfDaemons writes the logs of agents, controllers and Multus, each agent's journal and metrics, and the
@@ -217,13 +188,23 @@ func (w *bugReportWriter) writeFilesOfDaemons(ctx context.Context) {
 
 // fetchNodeNetwork returns a node's links, routes and CNI files. The agent's own container does not see those files.
 func (r *Reader) fetchNodeNetwork(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
+	container := AgentContainer
 	if slices.ContainsFunc(agent.Spec.Containers, func(c corev1.Container) bool { return c.Name == networkContainer }) {
-		return r.runBesideAgent(ctx, agent, networkContainer, "describe-node")
+		container = networkContainer
 	}
-	return r.runBesideAgent(ctx, agent, AgentContainer, "describe-node")
+	text, err := r.runBesideAgent(ctx, agent, container, "describe-node")
+	if err != nil {
+		return nil, err
+	}
+	var node nodeinfo.Node
+	if err := json.Unmarshal(text, &node); err != nil {
+		return nil, fmt.Errorf("the agent of node %s sends no description: %w", agent.Spec.NodeName, err)
+	}
+	node.RemoveSecrets()
+	return json.MarshalIndent(node, "", "  ")
 }
 
-// writePodLogs writes the log, image and arguments of each container of a pod.
+// writePodLogs writes the log and image of each container of a pod, and the arguments of Holdfast's own.
 func (w *bugReportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, folder string) {
 	type program struct {
 		Image string   `json:"image"`
@@ -231,13 +212,16 @@ func (w *bugReportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, fol
 	}
 	programs := map[string]program{}
 	for _, c := range pod.Spec.Containers {
-		programs[c.Name] = program{c.Image, c.Args}
+		isOwn := w.safe.ownImages[c.Image]
+		if programs[c.Name] = (program{Image: c.Image}); isOwn {
+			programs[c.Name] = program{c.Image, c.Args}
+		}
 		text, err := w.kube.REST().Get().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "log").
 			Param("container", c.Name).Param("tailLines", strconv.Itoa(bugReportLinesPerLog)).Param("timestamps", "true").DoRaw(ctx)
 		if err != nil {
 			err = fmt.Errorf("the kubelet of node %s does not send the log: %s", pod.Spec.NodeName, collapseWhitespace(err.Error()))
 		}
-		w.writeFile(folder+c.Name+".log", text, err)
+		w.writeFile(folder+c.Name+".log", []byte(w.safe.log(string(text), isOwn)), err)
 	}
-	w.writeJSON(folder+"pod.json", map[string]any{"name": pod.Namespace + "/" + pod.Name, "containers": programs, "status": pod.Status}, nil)
+	w.writeJSON(folder+"pod.json", map[string]any{"name": pod.Namespace + "/" + pod.Name, "containers": programs, "status": w.safe.daemonStatus(pod)}, nil)
 }
