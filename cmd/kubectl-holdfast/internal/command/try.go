@@ -22,9 +22,12 @@ func (s *cliSession) newTryCommand() *cobra.Command {
 		Long: "Start a pod in a network on each node, and show what it reaches: its gateway, pods on other nodes, its own node and a\n" +
 			"Service, and with packets of which size. Then move one address to another node, and show how long the gateway takes\n" +
 			"to follow. Each failure has its likely cause, and what to ask of the network team.\n\n" +
-			"The pods run in your namespace, from Holdfast's own image, without privileges. They send only to the pool's gateway\n" +
-			"and to each other. They are removed at the end, also if you interrupt the command.\n\n" +
-			"Exit codes: 0 if all that was tried works, 1 if something fails, 2 if the trial could not run.",
+			"The command creates these pods in your namespace, with a Service, its pod in the default network, and a Job that owns\n" +
+			"them all. They are removed at the end, also if you interrupt it. The pods have the image of their node's agent and no\n" +
+			"privileges, tolerate all taints, and take up to half of the pool's free addresses, or two. They send only to the pool's\n" +
+			"gateway and to each other. If a pod does not reach the gateway, its node's agent tries that too.\n\n" +
+			"Exit codes: 0 if all that was tried works, 1 if something fails, 2 if the trial could not run on every node,\n" +
+			"such as without the image, or while Multus times out.",
 		Example: `  # On all nodes
   kubectl holdfast try lan
   # With a pool that the network does not name, on two nodes, as the second interface
@@ -54,6 +57,7 @@ func (s *cliSession) newTryCommand() *cobra.Command {
 	flags.StringSliceVar(&o.Nodes, "node", nil, "the nodes to try; by default all")
 	flags.StringVarP(&selector, "selector", "l", "", "the labels of the nodes to try, such as rack=a")
 	flags.StringVar(&o.Interface, "interface", "", "eth0 or net1; by default eth0 if the network has the coordinator")
+	flags.StringSliceVar(&o.PullSecrets, "image-pull-secret", nil, "Secrets of your namespace, if the registry of Holdfast's image needs a login")
 	flags.DurationVar(&o.StartTimeout, "pod-running-timeout", o.StartTimeout, "how long a pod may take to start")
 	completeFlag(cmd, "pool", s.completeNames(pools))
 	completeFlag(cmd, "node", s.completeNames(nodes))

@@ -36,7 +36,7 @@ type Report struct {
 	Failures []Failure `json:"failures"`
 	// Notes say what was not tried, and why.
 	Notes []string `json:"notes,omitempty"`
-	// IsIncomplete is set if a pod that runs could not be asked.
+	// IsIncomplete is set if a pod could not be asked, or has not started for another reason than its network.
 	IsIncomplete bool `json:"incomplete,omitempty"`
 }
 
@@ -77,14 +77,16 @@ type verdicts struct {
 
 func judge(plan *Plan, seen []*observation, move *Move) *Report {
 	v := &verdicts{Report{Network: plan.Network, Interface: plan.Interface, Move: move, Failures: []Failure{}}, plan}
-	isJudged := map[string]bool{}
+	isJudged, skipped := map[string]bool{}, map[string][]string{}
 	for _, o := range seen {
-		if !isJudged[o.node.Name] {
-			isJudged[o.node.Name] = true
-			v.judgeNode(o)
+		if isJudged[o.node.Name] {
+			continue
+		}
+		isJudged[o.node.Name] = true
+		if v.judgeNode(o); o.notProbed != "" {
+			skipped[o.notProbed] = append(skipped[o.notProbed], o.node.Name)
 		}
 	}
-	skipped := map[string][]string{}
 	for _, node := range slices.Sorted(maps.Keys(plan.Skipped)) {
 		why := strings.ReplaceAll(plan.Skipped[node], "node "+node, "the node")
 		skipped[why] = append(skipped[why], node)
@@ -124,7 +126,6 @@ func (v *verdicts) judgeNode(o *observation) {
 		v.fail(row.Node, diagnosis{Problem: "the pod does not start: " + o.notStarted})
 	case o.notProbed != "":
 		v.IsIncomplete = true
-		v.note("not tried on %s: %s", row.Node, o.notProbed)
 	}
 	if !o.runs() {
 		v.Rows = append(v.Rows, row)
@@ -343,6 +344,9 @@ func (v *verdicts) judgeMove() {
 		Do:      "if they cannot, set coordinator.podMACPrefix in the SpiderMultusConfig, so that an address keeps its MAC address",
 	}
 	switch {
+	case m.isUntried:
+		v.IsIncomplete = true
+		v.note("the move to %s is not tried: %s", m.To, m.NotStarted)
 	case m.NotStarted != "":
 		v.fail(m.To, diagnosis{Problem: fmt.Sprintf("the pod that takes %s over does not start: %s", m.Address, m.NotStarted)})
 	case !m.Follows || m.Seconds > slowFollowSeconds:

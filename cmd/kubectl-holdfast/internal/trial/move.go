@@ -28,6 +28,8 @@ type Move struct {
 	NotStarted string `json:"notStarted,omitempty"`
 
 	to Node
+	// isUntried is set if NotStarted says nothing about the network.
+	isUntried bool
 }
 
 // chooseMove returns a move between two nodes that have the same pool and gateway, or nil. The gateway has to answer
@@ -67,7 +69,7 @@ func (t *trial) moveAddress(ctx context.Context, m *Move) (*Move, error) {
 		ended := terminationOf(pod)
 		return ended != nil && json.Unmarshal([]byte(ended.Message), &result) == nil && len(result.Paths) == 1
 	})
-	if m.NotStarted = failed[pod.Name]; err != nil {
+	if m.NotStarted, m.isUntried = failed[pod.Name].text, failed[pod.Name].isUnrelated; err != nil {
 		return nil, err
 	}
 	if m.NotStarted == "" {

@@ -50,11 +50,15 @@ type objects struct {
 	kube      *kube.Clients
 	namespace string
 	// id is the name of the Job and of the Service, and begins those of the pods.
-	id         string
-	owner      metav1.OwnerReference
-	podCount   int
-	endTimeout time.Duration
-	explainer  *refusal.Explainer
+	id    string
+	owner metav1.OwnerReference
+	// ownerNode gives the Job its image, because policies for images also judge the template of a Job without pods.
+	ownerNode Node
+	// pullSecrets are those of the flag.
+	pullSecrets []string
+	podCount    int
+	endTimeout  time.Duration
+	explainer   *refusal.Explainer
 }
 
 func newObjects(client *kube.Clients, namespace string, endTimeout time.Duration) *objects {
@@ -92,7 +96,7 @@ func (x *objects) whileOwned(ctx context.Context, run func(context.Context) erro
 }
 
 func (x *objects) createOwner(ctx context.Context) error {
-	template := x.newPod(Node{image: "none"}, "owner", nil)
+	template := x.newPod(x.ownerNode, "owner", nil)
 	job := &batchv1.Job{
 		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: metav1.ObjectMeta{Name: x.id, Labels: template.Labels},
 		Spec: batchv1.JobSpec{
@@ -162,7 +166,7 @@ func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *co
 	pod := &corev1.Pod{ObjectMeta: x.meta(fmt.Sprint(x.id, "-", x.podCount), role), Spec: corev1.PodSpec{
 		NodeName: node.Name, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
-		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false),
+		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), ImagePullSecrets: x.pullSecretsOn(node),
 		SecurityContext: &corev1.PodSecurityContext{
 			RunAsNonRoot: new(true), RunAsUser: new(int64(nobody)), RunAsGroup: new(int64(nobody)),
 			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
@@ -188,6 +192,18 @@ func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *co
 		}
 	}
 	return pod
+}
+
+// pullSecretsOn returns the Secrets for the image of a node's agent. A kubelet gives an image that it has pulled with a
+// Secret only to pods that have one too. A pod without any gets those of its service account.
+func (x *objects) pullSecretsOn(node Node) (secrets []corev1.LocalObjectReference) {
+	for _, name := range x.pullSecrets {
+		secrets = append(secrets, corev1.LocalObjectReference{Name: name})
+	}
+	if node.agent != nil && node.agent.Namespace == x.namespace {
+		secrets = append(secrets, node.agent.Spec.ImagePullSecrets...)
+	}
+	return secrets
 }
 
 // newServerPod returns a pod that answers the others. It is ready once its own node has reached it.
@@ -228,26 +244,35 @@ func (x *objects) createService(ctx context.Context) (addresses []netip.Addr, er
 	return addresses, nil
 }
 
+// obstacle says why a pod is not done.
+type obstacle struct {
+	text string
+	// isFinal is set if it is useless to wait.
+	isFinal bool
+	// isUnrelated is set if the obstacle says nothing about the network, such as a busy node or a missing image.
+	isUnrelated bool
+}
+
 // awaitPods waits until each pod is done, or will never be. For the pods that are not done, it returns why.
-func (x *objects) awaitPods(ctx context.Context, names []string, patience time.Duration, isDone func(*corev1.Pod) bool) (map[string]string, error) {
+func (x *objects) awaitPods(ctx context.Context, names []string, patience time.Duration, isDone func(*corev1.Pod) bool) (map[string]obstacle, error) {
 	for end := time.Now().Add(patience); ; {
 		list, err := x.kube.Pods(x.namespace).List(ctx, metav1.ListOptions{LabelSelector: instanceLabel + "=" + x.id})
 		if err != nil {
 			return nil, fmt.Errorf("list the trial's pods: %w", err)
 		}
-		why, mayChange := map[string]string{}, false
+		why, mayChange := map[string]obstacle{}, false
 		for _, name := range names {
-			why[name] = "another program has deleted the pod"
+			why[name] = obstacle{text: "another program has deleted the pod"}
 		}
 		events := sync.OnceValue(func() map[types.UID][]*corev1.Event { return x.listWarnings(ctx) })
 		for i := range list.Items {
 			switch pod := &list.Items[i]; {
-			case why[pod.Name] == "":
+			case why[pod.Name].text == "":
 			case isDone(pod):
 				delete(why, pod.Name)
 			default:
-				text, isFinal := x.explainWait(pod, patience, events)
-				why[pod.Name], mayChange = text, mayChange || !isFinal
+				why[pod.Name] = x.explainWait(pod, patience, events)
+				mayChange = mayChange || !why[pod.Name].isFinal
 			}
 		}
 		if !mayChange || time.Now().After(end) {
@@ -270,34 +295,41 @@ func (x *objects) listWarnings(ctx context.Context) map[types.UID][]*corev1.Even
 	return byPod
 }
 
-// explainWait says why a pod is not done, and whether it is useless to wait.
-func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) (text string, isFinal bool) {
+// explainWait says why a pod is not done.
+func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) obstacle {
 	if ended := terminationOf(pod); ended != nil {
 		if strings.Contains(ended.Message, "No help topic") {
-			return "the node's image of Holdfast is too old for a trial: upgrade the chart", true
+			return obstacle{text: "the node's image of Holdfast is too old for a trial: upgrade the chart", isFinal: true}
 		}
-		return fmt.Sprintf("its program has ended with code %d: %s", ended.ExitCode, ended.Message), true
+		return obstacle{text: fmt.Sprintf("its program has ended with code %d: %s", ended.ExitCode, ended.Message), isFinal: true}
 	}
 	if pod.Status.Phase == corev1.PodFailed {
-		return "the kubelet refuses it: " + cmp.Or(pod.Status.Message, pod.Status.Reason), true
+		return obstacle{text: "the kubelet refuses it: " + cmp.Or(pod.Status.Message, pod.Status.Reason), isFinal: true}
 	}
 	for _, c := range pod.Status.ContainerStatuses {
-		if w := c.State.Waiting; w != nil && w.Message != "" {
-			return w.Reason + ": " + w.Message, true
+		switch w := c.State.Waiting; {
+		case w == nil:
+		case w.Reason == "ErrImagePull" || w.Reason == "ImagePullBackOff":
+			return obstacle{isFinal: true, isUnrelated: true, text: fmt.Sprintf("the pod cannot pull the agent's image (%s). If the registry needs a login, "+
+				"name a Secret of namespace %s with --image-pull-secret, or run the trial in the agents' namespace with -n", cmp.Or(w.Message, w.Reason), x.namespace)}
+		case w.Message != "":
+			return obstacle{text: w.Reason + ": " + w.Message, isFinal: true}
 		}
 	}
-	text = fmt.Sprintf("it is still %s after %s, which --pod-running-timeout extends", pod.Status.Phase, patience)
+	text := fmt.Sprintf("it is still %s after %s, which --pod-running-timeout extends", pod.Status.Phase, patience)
 	if pod.Status.PodIP != "" {
-		return text, false
+		return obstacle{text: text}
 	}
 	warnings := events()[pod.UID]
-	if last, ok := x.explainer.Latest(warnings); ok {
-		return last.String(), !last.IsTransient
+	if last, ok := x.explainer.Latest(warnings); ok && last.IsTransient {
+		return obstacle{text: text + ": " + last.String(), isUnrelated: true}
+	} else if ok {
+		return obstacle{text: last.String(), isFinal: true}
 	}
 	if len(warnings) > 0 {
 		text += ": " + slices.MaxFunc(warnings, func(x, y *corev1.Event) int { return x.LastTimestamp.Compare(y.LastTimestamp.Time) }).Message
 	}
-	return text, false
+	return obstacle{text: text}
 }
 
 func terminationOf(pod *corev1.Pod) *corev1.ContainerStateTerminated {

@@ -43,6 +43,8 @@ type Options struct {
 	Interface    string
 	Pools, Nodes []string
 	Selector     labels.Selector
+	// PullSecrets names Secrets of the namespace that give access to Holdfast's image.
+	PullSecrets []string
 	// StartTimeout is how long a pod may take to start, or to end.
 	StartTimeout time.Duration
 }
@@ -69,7 +71,7 @@ type Node struct {
 	Name   string
 	labels map[string]string
 	agent  *corev1.Pod
-	// image is that of the node's agent, so that nothing is pulled.
+	// image is that of the node's agent, which the node has already.
 	image string
 }
 

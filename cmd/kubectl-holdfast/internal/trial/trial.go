@@ -43,10 +43,16 @@ type trial struct {
 	reader *reader.Reader
 }
 
+func newTrial(r *reader.Reader, plan *Plan) *trial {
+	t := &trial{Plan: plan, objects: newObjects(r.Kube(), plan.Namespace, plan.StartTimeout), reader: r}
+	t.ownerNode, t.pullSecrets = plan.Groups[0][0], plan.PullSecrets
+	return t
+}
+
 // Run carries a plan out. It removes what it has created before it returns, also if ctx ends. If that fails, the
 // result has both a report and an error.
 func Run(ctx context.Context, r *reader.Reader, plan *Plan) (report *Report, err error) {
-	t := &trial{Plan: plan, objects: newObjects(r.Kube(), plan.Namespace, plan.StartTimeout), reader: r}
+	t := newTrial(r, plan)
 	err = t.whileOwned(ctx, func(ctx context.Context) error {
 		seen, move, err := t.tryAllNodes(ctx)
 		if err == nil {
@@ -95,7 +101,7 @@ func (t *trial) tryAllNodes(ctx context.Context) (all []*observation, move *Move
 type observation struct {
 	node Node
 	pod  string
-	// notStarted says why the pod does not run, and notProbed why a running pod could not be asked.
+	// notStarted says why the pod does not run, and notProbed why it shows nothing about the network.
 	notStarted, notProbed string
 	link                  nodeinfo.Link
 	addresses             []address
@@ -119,6 +125,15 @@ type nodeView struct {
 
 func (o *observation) runs() bool { return o.notStarted == "" && o.notProbed == "" }
 
+// recordStart records why the pod has not started. The zero value stands for a pod that runs.
+func (o *observation) recordStart(why obstacle) {
+	if why.isUnrelated {
+		o.notProbed = why.text
+	} else {
+		o.notStarted = why.text
+	}
+}
+
 // tryNodes starts a pod on each node, and has the pods probe.
 func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod, services []netip.Addr) ([]*observation, error) {
 	seen, names := make([]*observation, len(nodes)), []string{backend.Name}
@@ -134,7 +149,8 @@ func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod,
 		return nil, err
 	}
 	for _, o := range seen {
-		if o.notStarted, o.noService = notStarted[o.pod], notStarted[backend.Name]; o.noService != "" {
+		o.recordStart(notStarted[o.pod])
+		if o.noService = notStarted[backend.Name].text; o.noService != "" {
 			services = nil
 		}
 	}
@@ -266,7 +282,7 @@ func (t *trial) readReadiness(ctx context.Context, seen []*observation) error {
 	}
 	unready, err := t.awaitPods(ctx, names, servicePatience, cluster.IsPodReady)
 	for _, o := range seen {
-		o.isReady = o.runs() && unready[o.pod] == ""
+		o.isReady = o.runs() && unready[o.pod].text == ""
 	}
 	return err
 }
