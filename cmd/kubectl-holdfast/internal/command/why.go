@@ -101,7 +101,7 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	}
 	e := &explanation{Interfaces: answers, Scheduling: scheduling, pools: cluster.Pools}
 	if r.CheckMasters(ctx, answers); !e.fails() {
-		e.Refusal = r.LastRefusal(ctx, pod)
+		e.Refusal, e.RefusedAt = r.LastRefusal(ctx, pod)
 	}
 	if err := s.printExplanation(e); err != nil {
 		return err

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
@@ -18,8 +21,10 @@ type explanation struct {
 	Interfaces []why.InterfacePoolChoice `json:"interfaces"`
 	Scheduling []affinity.Explanation    `json:"scheduling,omitempty"`
 	// Refusal says why the last attempt to give the pod its network has failed, if its pools do not show that.
-	Refusal  string   `json:"refusal,omitempty"`
-	Warnings []string `json:"warnings,omitempty"`
+	Refusal string `json:"refusal,omitempty"`
+	// RefusedAt is the time of the kubelet's event. After 25 events of a pod, a kubelet writes only one in five minutes.
+	RefusedAt time.Time `json:"refusedAt,omitzero"`
+	Warnings  []string  `json:"warnings,omitempty"`
 
 	pools why.PoolsByName
 }
@@ -63,6 +68,10 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	if i := e.Interfaces; e.Refusal != "" {
 		paragraphs = append(paragraphs, func() {
 			printWrapped(s.Out, "", 2, fmt.Sprintf("%s/%s got no network at its last attempt: %s", i[0].Namespace, i[0].Pod, e.Refusal))
+			if !e.RefusedAt.IsZero() {
+				printWrapped(s.Out, "  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.",
+					duration.HumanDuration(max(time.Since(e.RefusedAt), 0))))
+			}
 		})
 	}
 	addScheduling(true)
@@ -167,8 +176,13 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 // table returns the output for all formats but the default. Each row says whether a pod's interface may use one
 // candidate pool.
 func (e *explanation) table() commandOutput {
+	fields := *e
+	fields.Interfaces = slices.Clone(e.Interfaces)
+	for i := range fields.Interfaces { // Scripts find both kinds of fault in the field error.
+		fields.Interfaces[i].Error = faultOf(&e.Interfaces[i])
+	}
 	a := commandOutput{
-		kind: "PoolReasons", fields: e, items: "interfaces",
+		kind: "PoolReasons", fields: &fields, items: "interfaces",
 		columns: []tableColumn{
 			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
 			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},

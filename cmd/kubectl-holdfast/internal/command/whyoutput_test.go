@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	corev1 "k8s.io/api/core/v1"
@@ -52,10 +53,13 @@ func TestWhyBeginsWithWhatKeepsAPodFromStarting(t *testing.T) {
 	c.answersFirst("", "pod refused", 0, "first/refused can get an address")
 	_, err := c.kube.CoreV1().Events(c.namespace).Create(t.Context(), &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: "failed"}, InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: c.namespace, Name: pod.Name, UID: types.UID(pod.UID)},
-		Reason: "FailedCreatePodSandBox", Message: `failed to setup network for sandbox "0a": plugin type="sriov" failed (add): no function is left`,
+		LastTimestamp: metav1.NewTime(time.Now().Add(-20 * time.Minute)),
+		Reason:        "FailedCreatePodSandBox", Message: `failed to setup network for sandbox "0a": plugin type="sriov" failed (add): no function is left`,
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.answersFirst("", "refused", 1, "first/refused got no network at its last attempt: plugin sriov has failed: no function is left")
+	c.says("why refused", 1, "The kubelet's event is 20m old")
+	c.says("why refused -o json", 1, `"refusedAt": "2`)
 	addr := n.add(pod)
 	c.runs(pod.Name, addr)
 	c.answersFirst("", "po/refused", 0, "first/refused has "+addr+" on eth0, of pool first")

@@ -3,6 +3,7 @@ package reader
 import (
 	"context"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -54,15 +55,15 @@ func (r *Reader) DescribeNodes(ctx context.Context, agents []*corev1.Pod) map[st
 	return byNode
 }
 
-// LastRefusal returns why the last attempt to give a waiting pod its network has failed. It returns "" if there was
-// none, or if the operator may not read events.
-func (r *Reader) LastRefusal(ctx context.Context, pod *corev1.Pod) string {
+// LastRefusal returns why the last attempt to give a waiting pod its network has failed, and the time of the kubelet's
+// event. It returns "" if there was none, or if the operator may not read events.
+func (r *Reader) LastRefusal(ctx context.Context, pod *corev1.Pod) (text string, at time.Time) {
 	if !cluster.AwaitsAddress(pod) || pod.Spec.NodeName == "" {
-		return ""
+		return "", at
 	}
 	events, _ := r.events(ctx, pod.Namespace, field("involvedObject.uid", string(pod.UID)))
 	if last, ok := refusal.NewExplainer().Latest(events); ok {
-		return last.String()
+		return last.String(), last.At
 	}
-	return ""
+	return "", at
 }
