@@ -36,7 +36,7 @@ func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
 	for _, r := range c.Spiderpool {
 		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewFieldsOfHoldfast(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
+	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewFieldsOfHoldfast(c), reviewAnnotationsOfHoldfast(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
 		planSubnetHandover(c).findings(), reviewSubnetsForSpiderpool(c), reviewHoldfastLeftovers(c))
 }
 
@@ -65,7 +65,7 @@ func reviewPoolAllocations(c *ClusterSnapshot) []Finding {
 		case text != nil && len(*text) > maxAllocatedIPsBytes:
 			found = append(found, Finding{FindingUnsupported, object, "status.allocatedIPs", fmt.Sprintf("the record of %d addresses is too long for one object: move applications to other pools first", len(record))})
 		case !isStatusUpToDate(p, text):
-			found = append(found, Finding{FindingNeedsAction, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them", len(record))})
+			found = append(found, Finding{FindingNeedsAction, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them, and removes the pool's conditions", len(record))})
 		}
 		if len(record) >= spiderpoolMaxAllocations {
 			found = append(found, Finding{FindingWorksDifferently, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)})

@@ -8,7 +8,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 // reviewSubnetsForSpiderpool reports what Spiderpool cannot do with the subnets, their pools and their applications.
@@ -122,6 +124,7 @@ func reviewFieldsOfHoldfast(c *ClusterSnapshot) []Finding {
 	}
 	for i := range c.Networks {
 		spec, object := &c.Networks[i].Spec, describeObject("SpiderMultusConfig", &c.Networks[i])
+		found = append(found, reviewFirstPlugin(&c.Networks[i], true)...)
 		const writeCustom = ": write the network's configuration into spec.customCNI"
 		add(spec.Bridge != nil, FindingUnsupported, object, "spec.bridge", "Spiderpool has no networks of this type"+writeCustom)
 		add(spec.SinglePlugin, FindingUnsupported, object, "spec.singlePlugin", "Spiderpool drops it, and renders a list of plugins"+writeCustom)
@@ -134,6 +137,22 @@ func reviewFieldsOfHoldfast(c *ClusterSnapshot) []Finding {
 		e := &c.Endpoints[i]
 		decoded, err := cluster.FromSpiderEndpoint(e)
 		add(err == nil && cluster.AwaitsFirstPod(&decoded), FindingWorksDifferently, describeObject("SpiderEndpoint", e), "spec", "Spiderpool drops it, so the pod does not get its exported or restored addresses: start the pod first")
+	}
+	return found
+}
+
+// reviewAnnotationsOfHoldfast reports the annotations by which a pod gets or keeps an address only under Holdfast.
+func reviewAnnotationsOfHoldfast(c *ClusterSnapshot) (found []Finding) {
+	for _, t := range c.Templates {
+		for _, ignored := range [][2]string{
+			{selection.AddressesAnnotation, "a new pod gets any address of its pools"},
+			{identity.KeepAnnotation, "a pod that is not a StatefulSet's gets another address when it is recreated"},
+			{identity.RetentionAnnotation, "the addresses of pods that are scaled away or deleted are released"},
+		} {
+			if _, ok := t.Annotations[ignored[0]]; ok {
+				found = append(found, Finding{FindingWorksDifferently, t.Object, "metadata.annotations[" + ignored[0] + "]", "Spiderpool ignores it: " + ignored[1]})
+			}
+		}
 	}
 	return found
 }

@@ -139,6 +139,9 @@ func reviewLosses(c *ClusterSnapshot) []Finding {
 	found := slices.Concat(c.otherVersions, reviewCloudProviders(c))
 	for _, m := range c.mismatches {
 		switch {
+		case m.isLoss() && c.DropsUnknownFields:
+			found = append(found, Finding{FindingNeedsAction, m.object, m.path, fmt.Sprintf(
+				"Holdfast has no such field, so its value %s would be lost. With --drop-unknown-fields, holdfast takeover drops it", describeValue(m.value))})
 		case m.isLoss():
 			found = append(found, Finding{FindingNeedsAction, m.object, m.path, fmt.Sprintf(
 				"Holdfast has no such field, so its value %s would be lost: remove it, or run holdfast takeover --drop-unknown-fields%s", describeValue(m.value), changesNothing)})

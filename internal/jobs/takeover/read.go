@@ -26,6 +26,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -262,6 +263,9 @@ func (r *clusterReader) readWorkloads(ctx context.Context) {
 		add("ReplicaSet", &s.ObjectMeta, &s.Spec.Template)
 	})
 	forEachObject(ctx, r, newGVR("apps", "v1", "statefulsets"), func(s *appsv1.StatefulSet) {
+		if policy, ok := s.Annotations[identity.RetentionAnnotation]; ok {
+			metav1.SetMetaDataAnnotation(&s.Spec.Template.ObjectMeta, identity.RetentionAnnotation, policy)
+		}
 		add("StatefulSet", &s.ObjectMeta, &s.Spec.Template)
 	})
 	forEachObject(ctx, r, newGVR("batch", "v1", "jobs"), func(j *batchv1.Job) {

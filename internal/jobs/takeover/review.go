@@ -1,9 +1,11 @@
 package takeover
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/version"
@@ -137,12 +139,48 @@ func reviewNetworks(c *ClusterSnapshot) []Finding {
 		if n.Spec.Vlan != nil && n.Spec.Vlan.VlanMode == "auto" {
 			found = append(found, Finding{FindingUnsupported, object, "spec.vlan.vlanMode", "nothing supplies the VLAN: set vlanMode to manual, and vlanID"})
 		}
-		found = append(found, reviewAnnotations(object, n.Annotations)...)
+		found = slices.Concat(found, reviewFirstPlugin(n, false), reviewAnnotations(object, n.Annotations))
 	}
 	if len(c.Networks) > 0 {
-		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", describeIntact(c, "SpiderMultusConfig", len(c.Networks), found) + ", with their NetworkAttachmentDefinitions"})
+		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", describeIntact(c, "SpiderMultusConfig", len(c.Networks), found) +
+			". Holdfast renders their NetworkAttachmentDefinitions again, which changes no running pod"})
 	}
 	return found
+}
+
+// renderedPlugins returns the types of the plugins that Holdfast renders for a network. It returns none for an invalid one.
+func renderedPlugins(n *v2beta1.SpiderMultusConfig) (types []string) {
+	rendered, _ := multus.Render(n)
+	var config struct {
+		Type    string
+		Plugins []struct{ Type string }
+	}
+	_ = json.Unmarshal([]byte(rendered.Config), &config) // Render returns JSON or nothing.
+	for _, plugin := range config.Plugins {
+		types = append(types, plugin.Type)
+	}
+	return append(types, strings.Fields(config.Type)...)
+}
+
+// reviewFirstPlugin reports a network that begins with another plugin under Holdfast than under Spiderpool. Spiderpool puts
+// ifacer first only where that creates a bond, or the VLAN interface of macvlan and ipvlan.
+func reviewFirstPlugin(n *v2beta1.SpiderMultusConfig, isBack bool) []Finding {
+	sub, plugins := multus.SubInterfaceOf(&n.Spec), renderedPlugins(n)
+	if sub == nil || len(plugins) == 0 { // The other types begin with the same plugin, or are not Spiderpool's.
+		return nil
+	}
+	was, next := n.Spec.CNIType, plugins[0]
+	if hasVLAN := n.Spec.Vlan == nil && sub.VlanID != nil && *sub.VlanID != 0; hasVLAN || len(sub.Master) > 1 {
+		was = "ifacer"
+	}
+	if was == next {
+		return nil
+	}
+	if isBack {
+		was, next = next, was
+	}
+	return []Finding{{FindingWorksDifferently, describeObject("SpiderMultusConfig", n), "spec.cniType", fmt.Sprintf(
+		"its first plugin becomes %s instead of %s. If multi-networkpolicy filters the network, first add %[1]s to its --network-plugins, or it ignores the policies", next, was)}}
 }
 
 func reviewWorkloadAnnotations(c *ClusterSnapshot) []Finding {

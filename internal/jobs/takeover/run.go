@@ -49,26 +49,37 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 		return ExitReviewIncomplete, err
 	}
 	found.Settings, found.DropsUnknownFields = settings, o.DropUnknownFields
+	values, err := reviewValuesOfRun(o, found)
+	if err != nil {
+		return ExitReviewIncomplete, err
+	}
 	before, defaults := review(found), reviewPrunedDefaults(found)
+	var failed error
 	if !o.DryRun && len(found.Unread) == 0 {
-		if err := change(ctx, api, found); err != nil {
-			return ExitReviewIncomplete, err
-		}
+		failed = change(ctx, api, found) // The report still says what was changed before a failure.
 		if found, err = ReadCluster(ctx, api); err != nil {
-			return ExitReviewIncomplete, err
+			return ExitReviewIncomplete, errors.Join(failed, err)
 		}
-		found.Settings = settings
+		found.Settings, found.DropsUnknownFields = settings, o.DropUnknownFields
 	}
 	after := review(found)
 	// The second review no longer sees the defaults that the new CRDs have pruned.
 	defaults = slices.DeleteFunc(defaults, func(f Finding) bool { return o.Back || slices.Contains(after, f) })
-	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), defaults, after), Unread: found.Unread}
-	if o.Values != nil {
-		values, err := ReviewHelmValues(o.Values)
-		if err != nil {
-			return ExitReviewIncomplete, err
-		}
-		report.Findings = append(report.Findings, values...)
+	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), defaults, after, values), Unread: found.Unread}
+	if err := errors.Join(failed, report.Write(out, o.JSON)); err != nil {
+		return ExitReviewIncomplete, err
 	}
-	return report.ExitCode(), report.Write(out, o.JSON)
+	return report.ExitCode(), nil
+}
+
+// reviewValuesOfRun returns the findings about the values that the file sets, and about those that it leaves to the chart.
+func reviewValuesOfRun(o Options, c *ClusterSnapshot) (found []Finding, err error) {
+	if !o.Back {
+		found, err = reviewChartDefaults(c, o.Values)
+	}
+	if err != nil || o.Values == nil {
+		return found, err
+	}
+	set, err := ReviewHelmValues(o.Values)
+	return append(found, set...), err
 }

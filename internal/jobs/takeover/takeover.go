@@ -67,7 +67,8 @@ const (
 // that is no longer listed in after, it returns a finding that marks the step as done.
 func ResolvedFindings(before, after []Finding) (done []Finding) {
 	for _, f := range before {
-		if f.Result == FindingNeedsAction && !slices.Contains(after, f) {
+		isLeft := func(g Finding) bool { return g.Result == f.Result && g.Object == f.Object && g.Field == f.Field }
+		if f.Result == FindingNeedsAction && !slices.ContainsFunc(after, isLeft) {
 			done = append(done, Finding{FindingResolved, f.Object, f.Field, "changed"})
 		}
 	}

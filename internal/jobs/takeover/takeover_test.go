@@ -13,6 +13,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
@@ -201,4 +202,21 @@ func TestEndpointsOfANodeAreFoundWithSpiderpoolsDefinition(t *testing.T) {
 	}
 	slices.Sort(names)
 	equal(t, []string{"coredns-559f6c778d-cvszq", "coredns-559f6c778d-sqlhm", "db-1", "two-7c7dd5f46-4lbmt", "web-85b6988c4f-gxz55", "web-85b6988c4f-n8686"}, names)
+}
+
+func TestRunThatFailsHalfwaySaysWhatItHasChanged(t *testing.T) {
+	s := afterSpiderpool(t)
+	s.run(t, `kubectl create clusterrole half-read --verb get,list --resource '*.*' && kubectl create clusterrole half-patch --verb patch --resource spiderippools &&
+		for role in half-read half-patch; do kubectl create clusterrolebinding $role --clusterrole $role --user half; done`)
+	config := rest.CopyConfig(s.config)
+	config.Impersonate.UserName = "half"
+	apitest.Eventually(t, func() string { // The API server takes a moment to see the roles.
+		var out strings.Builder
+		code, err := takeover.Run(t.Context(), takeover.Options{API: config}, &out)
+		if table := strings.Join(strings.Fields(out.String()), " "); err == nil || code != takeover.ExitReviewIncomplete ||
+			!strings.Contains(table, "done SpiderIPPool sts-pool") || !strings.Contains(table, "needed SpiderSubnets") {
+			return fmt.Sprintf("exit code %d, %v:\n%s", code, err, &out)
+		}
+		return ""
+	})
 }

@@ -18,8 +18,11 @@ func (s *cliSession) newTakeoverCommand() *cobra.Command {
 		Use:   "takeover",
 		Short: "Prepare a cluster for Holdfast in place of Spiderpool, or the other way round",
 		Long: "List what stays, what differs and what is not supported, and make the changes that the next IPAM needs before it\n" +
-			"is installed. The command covers all namespaces, and may be repeated. It changes nothing while Spiderpool is\n" +
-			"installed, or while stored objects have fields that Holdfast's CRDs would drop.\n\n" +
+			"is installed. The command covers all namespaces, deletes no object, and may be repeated.\n\n" +
+			"For Holdfast, it replaces Spiderpool's CRDs, and removes the finalizer of SpiderSubnets and the references by which they\n" +
+			"own pools. It changes nothing while stored objects have fields that Holdfast's CRDs would drop. With --back, it writes\n" +
+			"the status, finalizers, owners and labels that Spiderpool needs, and changes nothing while Holdfast is installed.\n" +
+			"Neither changes anything while Spiderpool is installed, or if something could not be read.\n\n" +
 			"Exit codes: 0 if nothing is in the way, 1 if a finding is needed or unsupported, 2 if something could not be read.",
 		Example: `  # What would a switch from Spiderpool mean?
   kubectl holdfast takeover --dry-run --values spiderpool-values.yaml
