@@ -19,7 +19,7 @@ const safeKeys = `cniVersion cniVersions name type plugins disableCheck disableG
 	master mode mtu bridge vlan vlanID vlanId vlanMode vlanTrunk trunk id minID maxID mac deviceID pkey link_state min_tx_rate max_tx_rate
 	interfaces bond mainPlugin hijackCIDR overlayPodCIDR serviceCIDR policyRoutes hostRuleTable podDefaultRouteNic podDefaultRouteNIC
 	podDefaultCniNic podMACPrefix podRPFilter txQueueLen vethLinkAddress vethMTU
-	delegate delegates clusterNetwork defaultNetworks multusNamespace globalNamespaces binDir confDir cniDir logLevel readinessindicatorfile
+	delegate delegates clusterNetwork defaultNetworks multusNamespace globalNamespaces binDir confDir cniConf cniDir logLevel readinessindicatorfile
 	namespace interface ips default-route ipam-claim-reference`
 
 // WithoutSecrets decodes a CNI configuration, and keeps only booleans and the values of keys that are known to be safe.
