@@ -125,11 +125,12 @@ func (a *Agent) hasInterfaceUsedAddress(owner lease.Owner, addr netip.Addr) bool
 // isRequestForInterface reports whether the address of a request would go to the interface of a CNI ADD. An
 // address follows its network if the pod's interfaces have changed since the request.
 func (x *addition) isRequestForInterface(request *renumber.Request) bool {
-	if request.Interface == x.q.Interface && !selection.KnownAndDifferent(request.Network, x.q.Network) {
-		return true
-	}
 	k := selection.KeptAddress{Addr: request.Address, Interface: request.Interface, Network: selection.NetworkConfig{Name: request.Network}}
-	return selection.NewHeir(&x.given, &selection.SelectedPools{}).Judge(k).Match != lease.NoMatch
+	v := selection.NewHeir(&x.given, &selection.SelectedPools{}).Judge(k)
+	if request.Interface == x.q.Interface && !selection.KnownAndDifferent(request.Network, x.q.Network) {
+		return v.Loss == "" // Otherwise the interface has left the network for which the request names a pool.
+	}
+	return v.Match != lease.NoMatch
 }
 
 // meansNoAddressAvailable reports whether a failure means that the pools are unusable or have

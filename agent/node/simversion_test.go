@@ -133,6 +133,19 @@ func TestScenarioOfAddressesThatAPodGivesUp(t *testing.T) {
 				h.expect(netip.MustParsePrefix(simStorage().subnet).Contains(p.addresses()[0]), "the pod has an address of its new network")
 				h.expect(told("Warning AddressReplaced", old.String()), "an event says why")
 			}},
+		"RequestToRenumberAnAddressFromAnotherIPAMDoesNotFollowIntoAnotherSubnet": {
+			before: func(h *sim) {
+				h.scale(h.sets[0], 0, 1)
+				h.runWebFromBefore(inNet(false))
+			},
+			script: func(h *sim) {
+				p := h.pods["web-0"]
+				h.renumberAll(p, "overlapping")
+				p.set.template = simTemplate{simFirst: simStorage()}
+				p = h.deletePod(p)
+				h.runOn("b", p)
+				h.expect(netip.MustParsePrefix(simStorage().subnet).Contains(p.addresses()[0]), "the pod has an address of its new network")
+			}},
 		"AddressOfALANIsReplacedInTheRoutedNetwork": {script: func(h *sim) {
 			both := simNetwork{"net", "", "10.0.0.0/8", "storage", ""}
 			p := h.createWeb(simTemplate{simFirst: both})
