@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
-//scenario:takes 22m
+//scenario:takes 26m
 
 package e2e
 
@@ -94,8 +94,7 @@ func TestUpgradeFromTheLastReleaseAndARollbackChangeNoAddress(t *testing.T) {
 	releases := compat.All()
 	last := releases[len(releases)-1]
 	t.Run("default", func(t *testing.T) { upgradesAndRollsBack(t, last) })
-	// The default of ea0466c6 is the other kind.
-	t.Run("thin", func(t *testing.T) { upgradesAndRollsBack(t, last, thin) })
+	t.Run("thick", func(t *testing.T) { upgradesAndRollsBack(t, last, thick) })
 }
 
 func TestUpgradesFromEarlierReleasesAndRollbacksChangeNoAddress(t *testing.T) {

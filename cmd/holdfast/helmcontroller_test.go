@@ -10,7 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
-	"github.com/holdfast-ipam/holdfast/internal/compat"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -29,8 +28,7 @@ func (c *helmCluster) hasControllers(t *testing.T, after string, onEveryWorker, 
 
 func TestAppliedManifestTakesTheControllerOffTheWorkersWithoutPruning(t *testing.T) {
 	c := newHelmCluster(t)
-	releases := compat.All()
-	c.unpackRelease(t, releases[len(releases)-1])
+	c.unpackRelease(t, "ea0466c6") // This is the last release whose manifest has a controller on every node.
 	for _, side := range []string{"--server-side=true", "--server-side=false"} {
 		apply := func(chart string) {
 			t.Helper()

@@ -10,7 +10,6 @@ import (
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/compat"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -50,8 +49,7 @@ func TestPodStartsHaveTheirOwnPriorityLevelAfterAnUpgradeWithOldValues(t *testin
 		t.Helper()
 		c.run(t, c.helm, append([]string{command, "holdfast", chart, "--no-hooks", "--disable-openapi-validation"}, args...)...)
 	}
-	releases := compat.All()
-	c.unpackRelease(t, releases[len(releases)-1])
+	c.unpackRelease(t, "ea0466c6") // This is the last release without a priority level.
 	helm("install", "./charts/holdfast", "--set=coordinator.enabled=false")
 	helm("upgrade", "./holdfast", "--reuse-values")
 	for _, account := range []string{"holdfast", "holdfast-multus", "holdfast-multus-installer"} {
