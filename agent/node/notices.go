@@ -170,22 +170,6 @@ func (a *Agent) warnIfKeptAddressesReserved(pod *corev1.Pod, entries []lease.Ent
 	}
 }
 
-// warnIfPodInWrongNetwork records an event if a pod has started in a different network than it requested. That
-// happens when Multus is not yet the runtime's first CNI configuration, as on a new node.
-func (a *Agent) warnIfPodInWrongNetwork(pod *corev1.Pod) {
-	asks := selection.NetworkOrPoolAnnotationKey(pod)
-	if asks == "" || pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) || len(cluster.NetworkStatus(pod)) > 0 {
-		return
-	}
-	if len(a.lessee.OfPod(identity.RuntimePodUID(pod))) > 0 ||
-		slices.ContainsFunc(cluster.ReportedAddresses(pod), func(t lease.EndpointAddress) bool { return a.pools.encodedGatewayAndRoutes(t.Addr) != nil }) {
-		return
-	}
-	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(
-		"the pod has %s, which is not from the network or pool that its annotation %s asks for: Multus was not ready on this node when it started. Delete the pod, and it gets its network",
-		pod.Status.PodIP, asks))
-}
-
 // warnIfMasterIsMissing records an event if the DEL of a failed sandbox names a master that this node lacks. The
 // controller reports all other refusals, but cannot name a node's NICs.
 func (a *Agent) warnIfMasterIsMissing(q *cni.DelRequest) {

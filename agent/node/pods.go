@@ -186,9 +186,9 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			if was == nil && a.config.Identities().MayInheritAddresses(pod) && a.config.Identities().DeclinesKeptAddresses(pod) {
 				a.endpoints.Enqueue(pod.Namespace, pod.Name)
 			}
+			a.warnIfPodInWrongNetwork(was, pod)
 			hadIP := was != nil && was.Status.PodIP != ""
 			if pod.Status.PodIP != "" && !hadIP {
-				a.warnIfPodInWrongNetwork(pod)
 				a.warnIfSecondDefaultRoute(pod)
 				// The pod has an IP, so no further ADD will come. There may have been none at all.
 				if a.config.Identities().MayInheritAddresses(pod) {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -72,4 +73,19 @@ func NetworkStatus(pod *corev1.Pod) (all []InterfaceStatus) {
 		return nil
 	}
 	return all
+}
+
+// HasOutdatedNetworkStatus reports whether Multus' network-status annotation is about another sandbox than the pod's
+// status: it gives the first interface addresses, and lists none of the pod's IPs. Multus leaves the annotation when a
+// sandbox ends. While it makes the next one, the annotation is the newer of the two.
+func HasOutdatedNetworkStatus(pod *corev1.Pod) (isOutdated bool) {
+	for _, s := range NetworkStatus(pod) {
+		for _, ip := range s.IPs {
+			if slices.Contains(pod.Status.PodIPs, corev1.PodIP{IP: ip}) {
+				return false
+			}
+			isOutdated = isOutdated || cmp.Or(s.Interface, FirstInterface) == FirstInterface
+		}
+	}
+	return isOutdated
 }
