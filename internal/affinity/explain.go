@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // Explanation says what the node affinity for its addresses means for a pod that has not started.
@@ -24,8 +25,8 @@ type Explanation struct {
 	// WrongNode is the pod's node, if its addresses do not work there. The reasons and the lists of nodes are then
 	// those of a pod that is created now.
 	WrongNode string `json:"wrongNode,omitempty"`
-	// Allowed lists the nodes that the pod's node selector and node affinity allow. Excluded lists the nodes that
-	// only the added affinity excludes.
+	// Allowed lists the nodes that the pod's node selector, node affinity and volumes allow. Excluded lists the nodes
+	// that only the added affinity excludes.
 	Allowed  []string `json:"allowedNodes"`
 	Excluded []string `json:"excludedNodes"`
 	// Cordoned lists the allowed nodes that take no new pods.
@@ -45,11 +46,14 @@ type Explanation struct {
 	Pools []*v2beta1.SpiderIPPool `json:"-"`
 	// Needs is equal for pods whose addresses require the same nodes.
 	Needs [sha256.Size]byte `json:"-"`
+	// tiedBy names the PersistentVolumeClaims that keep the pod from a node which its affinity allows.
+	tiedBy []string
 }
 
 // Explain compares the node and the affinity of a pod with what its addresses need. The inputs hold today's objects,
 // which may differ from those at the pod's creation. A pod without a UID is one that has not been created yet.
-func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
+// volumes are those that tie the pod and its successor to some nodes.
+func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node, volumes ...cluster.TiedVolume) Explanation {
 	own := WithoutAdded(Unbound(pod))
 	plan := in.Plan(own)
 	successor := plan.AddTo(own)
@@ -64,7 +68,7 @@ func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
 	}
 	e.Reasons, e.Warnings = addedAffinityOf(described).Reasons, append(plan.Warnings, UnknownNodeWarnings(plan.pools, nodes)...)
 	e.Pools, e.Needs = plan.pools, digestTerms(plan.required.toSelectorTerms())
-	e.classifyNodes(nodes, described, own, successor, func() bool {
+	e.classifyNodes(nodes, described, own, successor, volumes, func() bool {
 		hasEnough := in.OneNodeIsEnough && e.WrongNode != "" && e.HasOpenNode()
 		return hasEnough || isClosed(in.Expired)
 	})
@@ -74,17 +78,21 @@ func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
 			e.Scheduler, findsNoNode = c.Message, findsNoNode || c.Reason == corev1.PodReasonUnschedulable
 		}
 	}
-	// An autoscaler adds the first node with a label only for a pod that requires the label.
-	awaitsAutoscaler := slices.ContainsFunc(plan.required, func(t term) bool { return t.node == "" }) && !slices.ContainsFunc(nodes, hasWorkingAddresses)
+	// An autoscaler adds the first node with a label only for a pod that requires the label. It moves no volume.
+	gainsNewNode := func(isAllowedNow func(*corev1.Node) bool) bool {
+		return len(volumes) == 0 && !slices.ContainsFunc(nodes, hasWorkingAddresses) && in.mayGoToNewNode(successor, isAllowedNow)
+	}
 	if e.WrongNode != "" {
-		hasOtherNode := len(e.Allowed) > 0 || awaitsAutoscaler
+		hasOtherNode := len(e.Allowed) > 0 || gainsNewNode(func(*corev1.Node) bool { return false })
 		e.Blocked, e.Outdated = true, hasOtherNode && !namesItsNode(pod)
 	} else if findsNoNode && len(e.Excluded) > 0 {
-		asksForOtherNode := awaitsAutoscaler && digestTerms(requiredTermsOf(pod)) != digestTerms(requiredTermsOf(successor))
-		hasOtherNode := len(e.AllowedIfRecreated) > 0 || asksForOtherNode
+		hasOtherNode := len(e.AllowedIfRecreated) > 0 || gainsNewNode(requirementOf(pod))
 		e.Blocked, e.Outdated = true, hasOtherNode && !plan.isIncomplete
 	}
 	if e.Blocked {
+		for _, claim := range e.tiedBy {
+			e.Warnings = append(e.Warnings, "the volume of PersistentVolumeClaim "+claim+" cannot be used on the nodes where the addresses work")
+		}
 		e.Advice = e.adviseBlockedPod(pod, plan)
 	}
 	return e
@@ -94,12 +102,24 @@ func (in *Inputs) Explain(pod *corev1.Pod, nodes []*corev1.Node) Explanation {
 func (e *Explanation) HasOpenNode() bool { return len(e.Allowed) > len(e.Cordoned) }
 
 // classifyNodes fills the lists of nodes for a pod, until isDone says so. own is that pod without the added affinity.
-func (e *Explanation) classifyNodes(nodes []*corev1.Node, pod, own, successor *corev1.Pod, isDone func() bool) {
+func (e *Explanation) classifyNodes(nodes []*corev1.Node, pod, own, successor *corev1.Pod, volumes []cluster.TiedVolume, isDone func() bool) {
 	asCreated, asWritten, asRecreated := requirementOf(pod), requirementOf(own), requirementOf(successor)
+	tiedBy, volumeNodes := sets.New[string](), make([]*nodeaffinity.LazyErrorNodeSelector, len(volumes))
+	for i, v := range volumes {
+		volumeNodes[i] = nodeaffinity.NewLazyErrorNodeSelector(v.Nodes)
+	}
 	for _, node := range nodes {
+		missing := slices.IndexFunc(volumeNodes, func(s *nodeaffinity.LazyErrorNodeSelector) bool {
+			matches, _ := s.Match(node)
+			return !matches
+		})
 		switch {
 		case isDone():
 			return
+		case missing >= 0:
+			if asRecreated(node) {
+				tiedBy.Insert(volumes[missing].Claim)
+			}
 		case asCreated(node):
 			if e.Allowed = append(e.Allowed, node.Name); node.Spec.Unschedulable {
 				e.Cordoned = append(e.Cordoned, node.Name)
@@ -112,6 +132,9 @@ func (e *Explanation) classifyNodes(nodes []*corev1.Node, pod, own, successor *c
 	}
 	for _, names := range [][]string{e.Allowed, e.Cordoned, e.Excluded, e.AllowedIfRecreated} {
 		slices.Sort(names)
+	}
+	if len(e.Allowed)+len(e.AllowedIfRecreated) == 0 {
+		e.tiedBy = sets.List(tiedBy)
 	}
 }
 
@@ -170,6 +193,8 @@ func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []st
 			cmp.Or(abbreviateNames(e.AllowedIfRecreated), "other nodes"), recreate)}
 	case plan.isIncomplete:
 		return []string{"create or correct the networks and pools that the pod names"}
+	case len(e.tiedBy) > 0:
+		return e.adviseTiedPod(pod)
 	case len(e.Allowed) == 0:
 		advice = append(advice, "add or label a node that suits both its pools and the pod's own nodeSelector and node affinity")
 	case len(e.Cordoned) > 0:
@@ -188,6 +213,16 @@ func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []st
 		advice = append(advice, "or accept another address: remove the annotation "+ModeAnnotation+" from the pod's template, and recreate the pod")
 	}
 	return advice
+}
+
+// adviseTiedPod returns the ways to start a pod whose volumes are on other nodes than its addresses. That is the fate of
+// a local volume that is provisioned before the pod's pool exists.
+func (e *Explanation) adviseTiedPod(pod *corev1.Pod) []string {
+	return []string{
+		"extend spec.nodeName or spec.nodeAffinity of the pool to a node of the volume (" + cmp.Or(abbreviateNames(e.Excluded), "none is left") + "), if its addresses work there",
+		fmt.Sprintf("or give up the volume with its data: kubectl delete pvc %s -n %s --wait=false; then %s; then create the PersistentVolumeClaim again, unless a StatefulSet does",
+			strings.Join(e.tiedBy, " "), pod.Namespace, adviseRecreating(pod)),
+	}
 }
 
 // Problem returns what is wrong with a blocked pod, as a phrase that follows the pod's name.

@@ -34,6 +34,8 @@ type (
 	ConfigMaps         = gentype.ClientWithList[*corev1.ConfigMap, *corev1.ConfigMapList]
 	Events             = gentype.ClientWithList[*corev1.Event, *corev1.EventList]
 	Services           = gentype.ClientWithList[*corev1.Service, *corev1.ServiceList]
+	VolumeClaims       = gentype.ClientWithList[*corev1.PersistentVolumeClaim, *corev1.PersistentVolumeClaimList]
+	Volumes            = gentype.ClientWithList[*corev1.PersistentVolume, *corev1.PersistentVolumeList]
 	EndpointSlices     = gentype.ClientWithList[*discoveryv1.EndpointSlice, *discoveryv1.EndpointSliceList]
 	DaemonSets         = gentype.ClientWithList[*appsv1.DaemonSet, *appsv1.DaemonSetList]
 	Revisions          = gentype.ClientWithList[*appsv1.ControllerRevision, *appsv1.ControllerRevisionList]
@@ -113,6 +115,16 @@ func (c *Clients) Events(namespace string) *Events {
 // Services returns the client for Service.
 func (c *Clients) Services(namespace string) *Services {
 	return typed.Kind[corev1.Service, corev1.ServiceList](c.groups[corev1.SchemeGroupVersion], "services", namespace)
+}
+
+// VolumeClaims returns the client for PersistentVolumeClaim.
+func (c *Clients) VolumeClaims(namespace string) *VolumeClaims {
+	return typed.Kind[corev1.PersistentVolumeClaim, corev1.PersistentVolumeClaimList](c.groups[corev1.SchemeGroupVersion], "persistentvolumeclaims", namespace)
+}
+
+// Volumes returns the client for PersistentVolume.
+func (c *Clients) Volumes() *Volumes {
+	return typed.Kind[corev1.PersistentVolume, corev1.PersistentVolumeList](c.groups[corev1.SchemeGroupVersion], "persistentvolumes", "")
 }
 
 // EndpointSlices returns the client for EndpointSlice.

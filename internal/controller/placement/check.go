@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // A waiting pod is checked again after the time that it has waited, within these bounds. That finds the changes that
@@ -88,18 +89,26 @@ func (r *reconciler) explain(ctx context.Context, pod *corev1.Pod) (e affinity.E
 	if err != nil {
 		return e, err
 	}
-	computing, cancel := context.WithTimeout(ctx, bounded.WorkTime)
-	defer cancel()
-	in.Expired, in.OneNodeIsEnough = computing.Done(), true
+	in.OneNodeIsEnough = true
+	judge := func(nodes []*corev1.Node, volumes ...cluster.TiedVolume) affinity.Explanation {
+		computing, cancel := context.WithTimeout(ctx, bounded.WorkTime)
+		defer cancel()
+		in.Expired = computing.Done()
+		if e := in.Explain(pod, nodes, volumes...); computing.Err() == nil {
+			return e
+		}
+		return affinity.Explanation{}
+	}
 	if pod.Spec.NodeName != "" { // A pod on a suitable node needs no look at the other nodes.
-		if node, ok := r.Caches.Nodes.Get(pod.Spec.NodeName); !ok || !in.Explain(pod, []*corev1.Node{node}).Blocked {
+		if node, ok := r.Caches.Nodes.Get(pod.Spec.NodeName); !ok || !judge([]*corev1.Node{node}).Blocked {
 			return e, nil
 		}
 	}
-	if e = in.Explain(pod, r.allNodes()); computing.Err() != nil {
-		return affinity.Explanation{}, nil
+	volumes, err := cluster.ReadTiedVolumes(ctx, r.Kube, pod)
+	if err != nil {
+		return e, err
 	}
-	return e, nil
+	return judge(r.allNodes(), volumes...), nil
 }
 
 // findObstacle returns why an outdated pod is not deleted now. If there is no reason, the deletion counts for its owner.

@@ -137,6 +137,8 @@ func TestPlacement(t *testing.T) {
 		"PodFromBeforeItsPoolAndNetworkIsReplaced":       (*site).helmsOrder,
 		"PodIsReplacedOnceItsPoolIsCorrected":            (*site).correctedPool,
 		"PodIsReplacedForANodeThatComesLater":            (*site).laterNode,
+		"PodThatAwaitsAnAutoscalerStays":                 (*site).autoscaler,
+		"PodStaysWhereItsLocalVolumeIs":                  (*site).localVolume,
 		"PodThatMustStayIsToldWhatToDo":                  (*site).podsThatStay,
 		"JobStaysWithinItsBackoffLimit":                  (*site).jobs,
 		"OwnerWhosePodsStayMisplacedLosesOnlyAFewRounds": (*site).endlessOwner,
@@ -188,6 +190,48 @@ func (s *site) laterNode() {
 	s.expect("wrong", true, "add or label a node")
 	s.Put("nodes", parse[corev1.Node](s, "{metadata: {name: c}}"))
 	s.expect("wrong", false, "Holdfast deletes it")
+}
+
+// A webhook that runs after Holdfast's adds a requirement to the second pod's term.
+func (s *site) autoscaler() {
+	s.Put("nodes", parse[corev1.Node](s, "{metadata: {name: a, labels: {rack: a, kubernetes.io/arch: amd64}}}"))
+	s.install("nodeAffinity: {matchLabels: {rack: autoscaled}}")
+	s.putPod("plain", ofReplicaSet(), "")
+	pod := s.putPod("extended", ofReplicaSet(), "").DeepCopy()
+	term := &pod.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0]
+	term.MatchExpressions = append(term.MatchExpressions, *parse[corev1.NodeSelectorRequirement](s, "{key: kubernetes.io/arch, operator: In, values: [amd64]}"))
+	s.Put("pods", pod)
+	time.Sleep(10 * time.Minute)
+	s.expect("plain", true, "add or label a node")
+	s.expect("extended", true, "add or label a node")
+}
+
+// putVolume stores a bound PersistentVolumeClaim whose volume works in some racks, and returns a pod's field for it.
+func (s *site) putVolume(name, racks string) string {
+	s.Put("persistentvolumes", parse[corev1.PersistentVolume](s,
+		"{metadata: {name: pv-%s}, spec: {nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: rack, operator: In, values: [%s]}]}]}}}}", name, racks))
+	s.Put("persistentvolumeclaims", parse[corev1.PersistentVolumeClaim](s,
+		"{metadata: {namespace: default, name: %s}, spec: {volumeName: pv-%[1]s}, status: {phase: Bound}}", name))
+	return "volumes: [{name: data, persistentVolumeClaim: {claimName: " + name + "}}]"
+}
+
+func (s *site) localVolume() {
+	local := s.putVolume("local", "b")
+	s.putPod("first", ofReplicaSet(), "nodeName: b, "+local)
+	s.putPod("zonal", ofReplicaSet(), "nodeName: b, "+s.putVolume("zonal", "a, b"))
+	s.putPod("unclaimed", ofReplicaSet(), "nodeName: b, volumes: [{name: data, persistentVolumeClaim: {claimName: missing}}]")
+	s.install("nodeName: [a]")
+	s.putPod("successor", ofReplicaSet(), local)
+	for _, pod := range []string{"first", "successor"} {
+		s.expect(pod, true, "the volume of PersistentVolumeClaim local cannot be used", "to a node of the volume (b)", "kubectl delete pvc local -n default")
+	}
+	s.expect("zonal", false, "Holdfast deletes it")
+	s.expect("unclaimed", false, "Holdfast deletes it")
+	s.putPool("nodeAffinity: {matchLabels: {rack: autoscaled}}")
+	s.expect("first", true, "kubectl delete pvc local")
+	s.putPool("nodeName: [a, b]")
+	s.expect("first", true, "kubectl delete pvc local") // It starts where it is.
+	s.expect("successor", false, "Holdfast deletes it")
 }
 
 func (s *site) podsThatStay() {

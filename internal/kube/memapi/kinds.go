@@ -53,7 +53,7 @@ func (k Kind) isCustom() bool {
 func (k Kind) isLease() bool { return k.Kind == "Lease" }
 
 func (k Kind) hasGeneration() bool {
-	return !slices.Contains([]string{"ConfigMap", "Event", "Lease", "Namespace", "Node", "Secret", "Service"}, k.Kind)
+	return !slices.Contains([]string{"ConfigMap", "Event", "Lease", "Namespace", "Node", "PersistentVolume", "PersistentVolumeClaim", "Secret", "Service"}, k.Kind)
 }
 
 // knownKinds returns the kinds that Holdfast's agent and controller use, by resource.
@@ -86,6 +86,8 @@ func knownKinds() map[string]Kind {
 		"spiderreservedips":   {spiderpool, "SpiderReservedIP", &v2beta1.SpiderReservedIP{}, false},
 		"spidersubnets":       {spiderpool, "SpiderSubnet", &v2beta1.SpiderSubnet{}, true},
 
+		"persistentvolumeclaims":         {"v1", "PersistentVolumeClaim", &corev1.PersistentVolumeClaim{}, true},
+		"persistentvolumes":              {"v1", "PersistentVolume", &corev1.PersistentVolume{}, true},
 		"replicationcontrollers":         {"v1", "ReplicationController", &corev1.ReplicationController{}, true},
 		"customresourcedefinitions":      {"apiextensions.k8s.io/v1", "CustomResourceDefinition", &unstructured.Unstructured{}, false},
 		"ipamclaims":                     {ipamclaim.GroupVersion().String(), "IPAMClaim", &ipamclaim.IPAMClaim{}, true},
