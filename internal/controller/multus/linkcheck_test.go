@@ -20,7 +20,6 @@ func TestEachNetworkHasAPluginThatChecksItsLink(t *testing.T) {
 		`disableIPAM: true, cniType: bridge, bridge: {name: a}`:                              "ifacer(bridge) bridge ifacer(bridge)",
 		`disableIPAM: true, cniType: ovs, ovs: {bridge: a}`:                                  "ovs ifacer(ovs)",
 		`disableIPAM: true, cniType: macvlan, macvlan: {master: [a], vlanID: 7}`:             "ifacer(macvlan) macvlan",
-		`disableIPAM: true, cniType: ipvlan, ipvlan: {master: [a]}`:                          "ipvlan ifacer(ipvlan)",
 		`disableIPAM: true, cniType: macvlan, macvlan: {master: [a]}`:                        "macvlan ifacer(macvlan)",
 		`disableIPAM: true, cniType: vlan, vlan: {master: [a], vlanID: 7}`:                   "ifacer(vlan) vlan",
 		`disableIPAM: true, cniType: vlan, vlan: {master: [a], vlanMode: auto}`:              "vlan ifacer(vlan)",

@@ -451,7 +451,7 @@ func ipvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 	return append(plugins, macvlanPlugin{
 		Type: "ipvlan", Master: master, MTU: spec.IPvlan.MTU, IPAM: buildIPAMConf(spec, spec.IPvlan.IPPools),
 		MasterIsCreated: len(plugins) > 0,
-	}), err
+	}), cmp.Or(err, checkIPvlanHasIPAM(spec))
 }
 
 type vlanPlugin struct {

@@ -59,6 +59,8 @@ func TestWrongNetworkIsRefusedWithTheFieldAndAdvice(t *testing.T) {
 		{`{cniType: macvlan, macvlan: {master: []}}`, "spec.macvlan.master names no interface", "like ens192"},
 		{`{cniType: ipvlan, ipvlan: {master: [a, ""]}}`, "spec.ipvlan.master[1] names no interface", "like ens192"},
 		{`{cniType: ipvlan, ipvlan: {master: [a, a], bond: {name: b, mode: 1}}}`, "spec.ipvlan.master[1] names a a second time", "once"},
+		{`{cniType: ipvlan, ipvlan: {master: [a]}, disableIPAM: true}`, "spec.disableIPAM is true, and the plugin ipvlan starts no pod", "use cniType macvlan"},
+		{`{cniType: ipvlan, ipvlan: {master: [a], vlanID: 7}, ipam: {enabled: false}}`, "spec.ipam.enabled is false", "remove the field"},
 		{`{cniType: macvlan, macvlan: {master: ["a b"]}}`, `spec.macvlan.master[0] is "a b", which no interface can be called`, "like ens192"},
 		{`{cniType: vlan, vlan: {master: [../a]}}`, `spec.vlan.master[0] is "../a"`, "like ens192"},
 		{`{cniType: ipoib, ipoib: {master: "ib0\n"}}`, `spec.ipoib.master is "ib0\n"`, "like ib0"},
@@ -128,7 +130,7 @@ func TestWrongAnnotationIsRefusedWithAdvice(t *testing.T) {
 
 func TestIPAMEnabledTakesPrecedenceOverDisableIPAM(t *testing.T) {
 	for _, network := range []string{
-		`cniType: macvlan, macvlan: {master: [a]}`, `cniType: ipvlan, ipvlan: {master: [a], vlanID: 7}`, `cniType: vlan, vlan: {master: [a]}`,
+		`cniType: macvlan, macvlan: {master: [a]}`, `cniType: macvlan, macvlan: {master: [a], vlanID: 7}`, `cniType: vlan, vlan: {master: [a]}`,
 		`cniType: sriov, sriov: {resourceName: a/b}`, `cniType: ib-sriov, ibsriov: {resourceName: a/b}`, `cniType: ipoib, ipoib: {master: a}`,
 		`cniType: ovs, ovs: {bridge: a}`, `cniType: bridge, bridge: {name: a}`,
 	} {

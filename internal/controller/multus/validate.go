@@ -88,6 +88,18 @@ func checkIfacerConfig(section string, p ifacerPlugin) error {
 	return err
 }
 
+// checkIPvlanHasIPAM rejects an ipvlan network without addresses. Of all main plugins, only ipvlan insists on an IPAM.
+func checkIPvlanHasIPAM(spec *v2beta1.MultusConfigSpec) error {
+	if hasIPAM(spec) {
+		return nil
+	}
+	setting := "spec.disableIPAM is true"
+	if spec.IPAM != nil && spec.IPAM.Enabled != nil {
+		setting = "spec.ipam.enabled is false"
+	}
+	return fmt.Errorf("%s, and the plugin ipvlan starts no pod without an address: remove the field, or use cniType macvlan", setting)
+}
+
 func checkSRIOV(spec *v2beta1.SRIOVNetwork) error {
 	if err := checkResourceName("sriov", spec.ResourceName); err != nil {
 		return err

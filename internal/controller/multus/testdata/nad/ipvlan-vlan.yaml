@@ -5,7 +5,6 @@ metadata:
   namespace: kube-system
 spec:
   cniType: ipvlan
-  disableIPAM: true
   ipvlan:
     master: [ens192]
     vlanID: 4094
