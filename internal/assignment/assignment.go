@@ -102,8 +102,9 @@ func DecodePool(detail json.RawMessage) string {
 }
 
 // LogRemovedPin writes the line for an address that is no longer kept for the holder of a pin. The line has
-// no pod UID, because it ends no pod's use of the address. stored is the holder's SpiderEndpoint, or nil.
-func LogRemovedPin(log *slog.Logger, pin lease.Pin, stored *holder.Endpoint) {
+// no pod UID, because it ends no pod's use of the address. stored is the holder's SpiderEndpoint, or nil. poolOf
+// finds the pool of an address that the endpoint lacks.
+func LogRemovedPin(log *slog.Logger, pin lease.Pin, stored *holder.Endpoint, poolOf func(netip.Addr) string) {
 	var endpoint lease.Endpoint
 	if stored != nil {
 		endpoint = stored.Record
@@ -122,6 +123,9 @@ func LogRemovedPin(log *slog.Logger, pin lease.Pin, stored *holder.Endpoint) {
 		if a.Addr == pin.Addr {
 			r.Pool = DecodePool(a.Detail)
 		}
+	}
+	if r.Pool == "" {
+		r.Pool = poolOf(pin.Addr)
 	}
 	r.Log(log, time.Now(), Released, Unpinned)
 }

@@ -47,6 +47,14 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
 	}}
+	isOff := map[string]bool{
+		"autopools": !conf.Subnets.MakesPools(),
+		"dns":       !c.options.EndpointSlices,
+		"placement": !c.options.ReplacePods || c.options.WebhookAddress == "",
+		"refusals":  !c.options.ExplainRefusals,
+		"subnets":   !conf.Subnets.EnableSubnets,
+		"webhook":   !c.options.InAgent || c.options.WebhookAddress == "",
+	}
 	for name, run := range map[string]func(*slog.Logger){
 		"gc": func(log *slog.Logger) {
 			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
@@ -67,42 +75,32 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
 		},
 		"autopools": func(log *slog.Logger) {
-			if conf.Subnets.MakesPools() {
-				autopools.Run(ctx, autopools.Config{
-					Cluster: c.Cluster, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
-					Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6,
-				}, log)
-			}
+			autopools.Run(ctx, autopools.Config{
+				Cluster: c.Cluster, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
+				Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6,
+			}, log)
 		},
 		"dns": func(log *slog.Logger) {
-			if c.options.EndpointSlices {
-				onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
-				dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
-			}
+			onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
+			dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
 		},
 		"placement": func(log *slog.Logger) {
-			if c.options.ReplacePods && c.options.WebhookAddress != "" {
-				placement.Run(ctx, placement.Config{
-					Kube: c.Kube, Caches: caches, Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork,
-				}, log)
-			}
+			placement.Run(ctx, placement.Config{
+				Kube: c.Kube, Caches: caches, Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork,
+			}, log)
 		},
-		"refusals": func(log *slog.Logger) {
-			if c.options.ExplainRefusals {
-				refusals.Run(ctx, c.Kube, log)
-			}
-		},
-		"subnets": func(log *slog.Logger) {
-			if conf.Subnets.EnableSubnets {
-				subnets.Run(ctx, c.Kinds, c.admissionRules(), c.metrics, caches, log)
-			}
-		},
-		"webhook": func(log *slog.Logger) {
-			if c.options.InAgent && c.options.WebhookAddress != "" {
-				admission.RenewCertificatePeriodically(ctx, c.Kube, c.Namespace, log)
-			}
-		},
+		"refusals": func(log *slog.Logger) { refusals.Run(ctx, c.Kube, log) },
+		"subnets":  func(log *slog.Logger) { subnets.Run(ctx, c.Kinds, c.admissionRules(), c.metrics, caches, log) },
+		"webhook":  func(log *slog.Logger) { admission.RenewCertificatePeriodically(ctx, c.Kube, c.Namespace, log) },
 	} {
-		wg.Go(func() { run(c.Log.With("duty", name)) })
+		if !isOff[name] {
+			wg.Go(func() { runDuty(ctx, c.Log.With("duty", name), run) })
+		}
 	}
+}
+
+// runDuty runs a reconciler, which has to last until ctx ends.
+func runDuty(ctx context.Context, log *slog.Logger, run func(*slog.Logger)) {
+	run(log)
+	reconcile.Abandon(ctx, log, errDutyEnded)
 }

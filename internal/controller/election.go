@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"math"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
@@ -20,6 +22,8 @@ import (
 // preferredAnnotation is set on the Lease of the leader election. It names the last leader that was a
 // standalone controller. Agents of earlier releases also run for leader, but do not change the annotation.
 const preferredAnnotation = "holdfast.dev/preferred-holder"
+
+var errDutyEnded = errors.New("a duty of the controller has ended early: report it with the log")
 
 // leaseReleaseTimeout limits the release of the Lease. It is shorter than the grace period of the controller's pod.
 const leaseReleaseTimeout = 5 * time.Second
@@ -42,8 +46,16 @@ func defaultElectionTiming() electionTiming {
 }
 
 // Lead takes part in the leader election until ctx ends, and runs the reconcilers while this controller is
-// the leader. It returns after the reconcilers have stopped and the Lease is released.
-func (c *Controller) Lead(ctx context.Context) error { return c.runElection(ctx, c.runReconcilers) }
+// the leader. It returns after the reconcilers have stopped and the Lease is released. It returns early, and
+// with an error, if one of them ends by itself.
+func (c *Controller) Lead(ctx context.Context) error {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	if err := c.runElection(reconcile.WithStop(running, stop), c.runReconcilers); err != nil || ctx.Err() != nil {
+		return err
+	}
+	return errDutyEnded
+}
 
 // runElection calls lead whenever this controller becomes the leader. The context passed to lead is canceled
 // when the leadership ends.

@@ -35,7 +35,7 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 		}
 	}, func(*corev1.Node) {})
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, name string) (again bool, err error) {

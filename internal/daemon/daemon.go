@@ -88,6 +88,7 @@ func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 	d.History.GuardClientConfig(rc)
 	// The transport that measures a list's pages is the outermost, or it would also measure the check for a restore.
 	rc = cluster.NewRESTConfig(rc, "holdfast/"+d.Version)
+	rc.WarningHandler = kube.NewWarningLogger(d.Log)
 	client, err := rest.HTTPClientFor(rc)
 	if err != nil {
 		return fmt.Errorf("connect to the API server: %w", err)

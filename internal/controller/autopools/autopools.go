@@ -81,7 +81,7 @@ func Run(ctx context.Context, c Config, log *slog.Logger) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	var wg sync.WaitGroup

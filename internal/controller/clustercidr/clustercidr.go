@@ -79,7 +79,7 @@ func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval t
 		func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(queueKeyWriteStatus) },
 		func(*v2beta1.SpiderCoordinator) {})
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	wg.Go(func() { r.refreshCIDRsPeriodically(ctx, cmp.Or(interval, defaultRefreshInterval)) })

@@ -95,7 +95,7 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 		r.Caches.Blocks.On(func(_, is *ipblock.Object) { r.enqueueUsersOfBlock(is) }, r.enqueueUsersOfBlock),
 		r.Caches.Endpoints.On(func(_, is *holder.Endpoint) { r.enqueueUsersOfRecord(is) }, r.enqueueUsersOfRecord))
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.queue.RunWorkers(ctx, workerCount, log, func(ctx context.Context, key string) (bool, error) { return false, r.syncService(ctx, key) })

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -34,6 +35,7 @@ type reconciler struct {
 	// endpoints and lost tell which pods had the addresses of a node that is gone.
 	endpoints watch.Informer[*holder.Endpoint]
 	lost      lostAssignments
+	poolOf    func(netip.Addr) string
 	// metrics and events report how many leased addresses were taken from a node that is gone.
 	metrics *metrics.Cluster
 	events  record.EventRecorder
@@ -47,6 +49,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 		blocks:    caches.Blocks,
 		nodes:     caches.Nodes,
 		endpoints: caches.Endpoints,
+		poolOf:    caches.PoolOf,
 		fencer: Fencer{
 			Cluster:  c,
 			HoldDown: holdDown,
@@ -67,7 +70,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.queue.RunWorkers(ctx, 1, log, r.reconcile)

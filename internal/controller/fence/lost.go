@@ -111,6 +111,9 @@ func (r *reconciler) logReleasesOfLostNodes(was, is *lease.Block) {
 			// A line without a pod would seem to end the assignment that the next node has just logged.
 			isMisleading := record.PodUID == "" && is.Leased().Has(offset)
 			if ok && !isMisleading {
+				if record.Pool == "" {
+					record.Pool = r.poolOf(record.Address)
+				}
 				record.Log(r.log, time.Now(), assignment.Released, assignment.NodeLost)
 			}
 			delete(records, was.Addr(offset))

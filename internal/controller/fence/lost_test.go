@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -23,7 +24,8 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	requests := 0
 	r := &reconciler{
 		blocks: reconcile.NewBlockCache(kinds.IPBlocks(), 0), endpoints: reconcile.NewCache(kinds.IPBlocks(), &holder.Endpoint{}, nil),
-		queue: reconcile.NewQueue[lease.Node](t.Context(), "test"), log: slog.New(slog.NewTextHandler(&log, nil)),
+		poolOf: func(netip.Addr) string { return "lan" },
+		queue:  reconcile.NewQueue[lease.Node](t.Context(), "test"), log: slog.New(slog.NewTextHandler(&log, nil)),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now, Pods: func(context.Context, string) ([]corev1.Pod, error) {
 			requests++
 			return []corev1.Pod{{
@@ -50,8 +52,8 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	after.Fence(w.lessee.UID, nil)
 	r.logReleasesOfLostNodes(&before, &after)
 	r.logReleasesOfLostNodes(&before, &after)
-	const want = `event=released address=10.6.168.97 pool="" namespace=shop pod=front podUID=u owner=Pod/front interface=eth0 node=a reason=node-lost`
-	if strings.Count(log.String(), "event=released") != 3 || !strings.Contains(log.String(), want) {
+	const want = `event=released address=10.6.168.97 pool=lan namespace=shop pod=front podUID=u owner=Pod/front interface=eth0 node=a reason=node-lost`
+	if strings.Count(log.String(), "pool=lan") != 3 || !strings.Contains(log.String(), want) {
 		t.Errorf("the log is\n%s", &log)
 	}
 	if requests != 1 || len(r.lost.byNodeUID) > 0 {

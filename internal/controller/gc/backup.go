@@ -30,7 +30,7 @@ func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *recon
 		}
 	}, func(*holder.Endpoint) {})
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
@@ -93,7 +93,7 @@ func CopyAddressesForBackups(ctx context.Context, c *cluster.Client, caches *rec
 		}
 	}, func(*holder.Endpoint) {})
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, _ struct{}) (bool, error) { return copyMissingBackups(ctx, c, caches, log) })

@@ -28,7 +28,7 @@ func RemoveEndpointFinalizers(ctx context.Context, c *cluster.Client, caches *re
 		},
 		func(*holder.Endpoint) {})
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, name string) (again bool, err error) {

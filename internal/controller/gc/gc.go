@@ -113,7 +113,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 	}
 	r.queue.MinRequeueDelay = statusChangeBatchDelay
 	if err := r.followDeletionsOfStatefulSets(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	// Incomplete caches would make every pin seem unneeded.
@@ -124,7 +124,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 		panics.Run(ctx, "gc", e, func() { r.rememberMissedOrphaning(e) })
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.queue.RunWorkers(ctx, queueWorkerCount, log, r.reconcile)
@@ -360,7 +360,7 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 	var pods []Pod
 	for _, p := range done.Removed {
 		endpoint, _ := r.Endpoints.Get(p.Holder().Key())
-		assignment.LogRemovedPin(r.log, p, endpoint)
+		assignment.LogRemovedPin(r.log, p, endpoint, r.PoolOf)
 		if pod := (Pod{p.Identity.Namespace, p.Identity.Pod}); !slices.Contains(pods, pod) {
 			pods = append(pods, pod)
 		}

@@ -81,7 +81,7 @@ func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, event
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.queue.RunWorkers(ctx, 1, log, r.reconcile)

@@ -95,7 +95,7 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.queue.RunWorkers(ctx, 1, log, func(limited context.Context, namespace string) (bool, error) {

@@ -113,7 +113,7 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 		}
 	}, func(*ipblock.Object) {}))
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	queue.RunWorkers(ctx, 1, log, p.reconcile)

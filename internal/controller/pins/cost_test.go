@@ -93,7 +93,7 @@ func (y *tally) pinsOfPods() {
 	y.must(err)
 	var missed map[lease.Pin]bool
 	lookAgain := func(lookup, want string) {
-		missed, err = releasePinsOfEndedPods(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
+		missed, err = releasePinsOfEndedPods(y.Context(), y.metered, []lease.Pin{pin}, missed, func(netip.Addr) string { return "" }, slog.New(slog.DiscardHandler))
 		y.must(err)
 		y.count(lookup)
 		y.wantPin(addr, want)

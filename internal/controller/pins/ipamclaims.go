@@ -79,7 +79,7 @@ func (h *IPAMClaimPinner) Run(ctx context.Context, log *slog.Logger) {
 		})
 	})
 	if err := h.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	if !(ipamClaimSource{h.Cluster}).waitUntilServed(ctx) {

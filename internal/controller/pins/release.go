@@ -40,7 +40,7 @@ func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, perio
 	missed := map[lease.Pin]bool{}
 	for ctx.Err() == nil {
 		panics.Run(ctx, "pins", "all", func() {
-			next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, log)
+			next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, caches.PoolOf, log)
 			if err != nil && ctx.Err() == nil {
 				log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
 			} else {
@@ -68,7 +68,8 @@ func pinsThatMayExpire(caches *reconcile.Caches) (pins []lease.Pin) {
 
 // releasePinsOfEndedPods returns the pins whose pod is gone or no longer has the address. missed is the result of
 // the previous call. A pin that is in both results is removed.
-func releasePinsOfEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
+func releasePinsOfEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool,
+	poolOf func(netip.Addr) string, log *slog.Logger) (map[lease.Pin]bool, error) {
 	if len(pins) == 0 {
 		return nil, nil
 	}
@@ -97,7 +98,7 @@ func releasePinsOfEndedPods(ctx context.Context, c *cluster.Client, pins []lease
 	for prefix := range due {
 		released, err := ReleaseUnusedInBlock(ctx, c, prefix)
 		for _, p := range released {
-			assignment.LogRemovedPin(log, p, nil)
+			assignment.LogRemovedPin(log, p, nil, poolOf)
 		}
 		errs = append(errs, err)
 	}

@@ -116,7 +116,7 @@ func Run(ctx context.Context, c Config, log *slog.Logger) {
 	}
 	limited := make(chan struct{}, 1)
 	if err := r.followPoolsAndNodes(limited); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	var working sync.WaitGroup
@@ -126,7 +126,7 @@ func Run(ctx context.Context, c Config, log *slog.Logger) {
 	})
 	for {
 		if err := r.watchPodsWhileNeeded(ctx); err != nil {
-			log.Error("cannot begin", "err", err)
+			reconcile.Abandon(ctx, log, err)
 		}
 		select {
 		case <-limited:

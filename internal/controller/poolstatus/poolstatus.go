@@ -191,7 +191,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	wg.Go(func() { r.reservedQueue.RunWorkers(ctx, 1, log, r.applyReservedIPDefaults) })

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -40,7 +41,7 @@ func Run(ctx context.Context, client *kube.Clients, namespace string, nodes watc
 	}
 	collector := metrics.NewComponents(func() metrics.Readiness { return judge(pods.All(), nodes) })
 	if err := registry.Register(collector); err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	defer registry.Unregister(collector)

@@ -108,6 +108,16 @@ func (c *Caches) Run(ctx context.Context) {
 	wg.Go(func() { c.ReservedIPs.RunWithContext(ctx) })
 }
 
+// PoolOf returns the name of a pool that has the address, or "".
+func (c *Caches) PoolOf(addr netip.Addr) string {
+	for _, pool := range c.Pools.Overlapping(netip.PrefixFrom(addr, addr.BitLen())) {
+		if pool.Spec.Has(addr) {
+			return pool.Name
+		}
+	}
+	return ""
+}
+
 // NewCache returns the cache of all objects that the client lists.
 func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
 	return NewSlimCache(client, example, nil, indexers)

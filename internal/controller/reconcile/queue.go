@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
@@ -89,6 +91,8 @@ func (q Queue[K]) processNextKey(ctx context.Context, log *slog.Logger, reconcil
 		return false
 	case errors.Is(err, lease.ErrConflict):
 		log.Debug("update conflict, retrying", "err", err)
+	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause): // The key may have further work, so it is retried.
+		log.Debug("the namespace is being deleted, retrying", "err", err)
 	case err != nil:
 		log.Warn("failed, retrying", "err", err)
 	}

@@ -56,7 +56,7 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 		r.ReservedIPs.On(r.reservationChanged, func(was *v2beta1.SpiderReservedIP) { r.reservationChanged(was, nil) }),
 	)
 	if err != nil {
-		log.Error("cannot begin", "err", err)
+		reconcile.Abandon(ctx, log, err)
 		return
 	}
 	r.runWorkers(ctx, log)
