@@ -73,3 +73,48 @@ spec: {replicas: 2, selector: {matchLabels: {app: web}}, template: %s}
 	s.ready("web", 3)
 	s.logScheduling("kubectl get events --field-selector reason=PodReplaced")
 }
+
+// The pod's local volume is on the node that its pool, which comes later, excludes.
+func TestPodWithALocalVolumeStaysAndIsToldWhy(t *testing.T) {
+	s := begin(t, "local-volume")
+	nodes, pod := s.workers(), template("db", "local-volume")
+	s.Cleanup(func() {
+		s.must(s.kubectl("", "delete", "persistentvolume/local-volume", "persistentvolumeclaim/data", "--wait=false", "--ignore-not-found"))
+	})
+	s.must(s.kubectl(fmt.Sprintf(`
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: local-volume}
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Mi}
+  local: {path: /mnt}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%s]}]}]}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], storageClassName: "", volumeName: local-volume, resources: {requests: {storage: 1Mi}}}
+`, nodes[1]), "apply", "-f", "-"))
+	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
+	s.statefulSet("db", 1, pod)
+	s.must(s.kubectl("", "wait", "pod/db-0", "--for=create"))
+	s.must(s.kubectl("", "wait", "pod/db-0", "--for=condition=PodScheduled", "--timeout=1m"))
+	first, err := s.cluster.Kube.CoreV1().Pods(s.namespace).Get(s.ctx, "db-0", metav1.GetOptions{})
+	s.must(err)
+	limit := func(node string) {
+		s.must(s.kubectl(fmt.Sprintf(`{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderIPPool", "metadata": {"name": "local-volume"},
+"spec": {"subnet": "10.6.0.0/16", "ips": ["10.6.13.110"], "nodeName": [%q]}}`, node), "apply", "-f", "-"))
+	}
+	s.pools = append(s.pools, "local-volume")
+	limit(nodes[0])
+	s.complains(first, "the volume of PersistentVolumeClaim data cannot be used", "a node of the volume ("+nodes[1]+")")
+	s.logScheduling("kubectl get events --field-selector reason=Misplaced")
+	if out, _ := s.plugin("why", "db-0"); !strings.Contains(out, "kubectl delete pvc data") { // It fails for a pod that cannot start.
+		s.Error("why does not name the volume")
+	}
+	limit(nodes[1])
+	if now := s.ready("db", 1)[0]; now.UID != first.UID {
+		s.Error("the pod was replaced")
+	}
+}

@@ -22,46 +22,59 @@ import (
 // warnIfPodInWrongNetwork records an event if a pod has got a sandbox without the networks that it asks for. was is the
 // pod's previous state, or nil.
 func (a *Agent) warnIfPodInWrongNetwork(was, pod *corev1.Pod) {
-	isSameSandbox := was != nil && cluster.PodAtOf(was).Started && was.Status.PodIP == pod.Status.PodIP
-	if isSameSandbox || !cluster.PodAtOf(pod).Started || pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) {
+	hasNewIP := was != nil && pod.Status.PodIP != "" && pod.Status.PodIP != was.Status.PodIP
+	wasStarted := was != nil && cluster.PodAtOf(was).Started
+	hasNewSandbox := cluster.PodAtOf(pod).Started && !wasStarted
+	if !hasNewIP && !hasNewSandbox {
 		return
 	}
 	asks := selection.NetworkOrPoolAnnotationKey(pod)
-	if asks == "" || a.hasItsNetworks(pod, was != nil && cluster.HadSandbox(was)) {
+	if asks == "" || pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) {
+		return
+	}
+	entries, hasStatus := a.lessee.OfPod(identity.RuntimePodUID(pod)), len(cluster.NetworkStatus(pod)) > 0
+	if hasStatus && !a.hasStatusOfEarlierSandbox(was, pod, entries) {
+		return
+	}
+	if neededMultus := hasStatus && selection.NamesNetworks(pod); !neededMultus && a.isServedByHoldfast(pod, entries) {
 		return
 	}
 	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(
-		"the pod runs with %s, and without the network or pool that its annotation %s asks for: Multus was not ready on this node when it started. "+
-			"Its kept addresses stay kept. Delete the pod, and the next one gets its network: kubectl delete pod %s -n %s",
-		pod.Status.PodIP, asks, pod.Name, pod.Namespace))
+		"the pod runs without the network or pool that its annotation %s asks for: Multus was not ready on this node when it started. "+
+			"Its kept addresses stay kept. Delete the pod, and the next one gets its network: kubectl delete pod %s -n %s", asks, pod.Name, pod.Namespace))
 }
 
-// hasItsNetworks reports whether Multus has made the sandbox of a started pod, or was not needed for it. isRestart is set
-// if the pod has just got that sandbox in place of another. Otherwise its whole status may be older than the journal.
-func (a *Agent) hasItsNetworks(pod *corev1.Pod, isRestart bool) bool {
-	entries, reported := a.lessee.OfPod(identity.RuntimePodUID(pod)), lease.Endpoint{Addresses: cluster.ReportedAddresses(pod)}
-	if len(cluster.NetworkStatus(pod)) > 0 {
-		// Some network plugins give a pod's next sandbox the same first address.
-		isLeftOver := func(e lease.Entry) bool { return isRestart && reported.Has(e.Addr) && a.isWithoutSandbox(&e) }
-		if !cluster.HasOutdatedNetworkStatus(pod) && !slices.ContainsFunc(entries, isLeftOver) {
-			return true
-		}
-		if selection.NamesNetworks(pod) {
-			return false
-		}
+// hasStatusOfEarlierSandbox reports whether a pod's network status is known to be older than its sandbox. The kubelet
+// reports a sandbox before its IP, so a status without the pod's IP may also be the newer of the two.
+func (a *Agent) hasStatusOfEarlierSandbox(was, pod *corev1.Pod, entries []lease.Entry) bool {
+	annotated := lease.Endpoint{Addresses: cluster.ReportedAddresses(&corev1.Pod{ObjectMeta: pod.ObjectMeta})}
+	switch {
+	case was == nil: // No sandbox has got an address of a pool just now, because the agent was not running.
+		return cluster.NetworkStatusLacksPodIP(pod) && slices.ContainsFunc(annotated.Addresses, a.isFromPool)
+	case was.Status.PodIP != pod.Status.PodIP && cluster.NetworkStatusLacksPodIP(pod):
+		return true
 	}
-	// Holdfast may be the only network, or somebody has removed the status.
+	// Some network plugins give a pod's next sandbox the same IP.
+	return cluster.HadSandbox(was) && slices.ContainsFunc(entries, func(e lease.Entry) bool { return annotated.Has(e.Addr) && a.isWithoutSandbox(&e) })
+}
+
+// isServedByHoldfast reports whether a pod has its addresses although no network status says so. Holdfast may be the
+// only network, or somebody has removed the status. The first interface says nothing about further networks.
+func (a *Agent) isServedByHoldfast(pod *corev1.Pod, entries []lease.Entry) bool {
 	needsOnlyFirst := pod.Annotations[nadv1.NetworkAttachmentAnnot] == ""
-	isServed := func(e lease.Entry) bool {
+	if needsOnlyFirst && slices.ContainsFunc(cluster.ReportedAddresses(&corev1.Pod{Status: pod.Status}), a.isFromPool) {
+		return true
+	}
+	return slices.ContainsFunc(entries, func(e lease.Entry) bool {
 		if e.Owner.Interface == cluster.FirstInterface {
 			return needsOnlyFirst && holder.IsInPodStatus(pod, e.Addr)
 		}
 		return !a.isWithoutSandbox(&e)
-	}
-	isFromPool := func(r lease.EndpointAddress) bool {
-		return needsOnlyFirst && holder.IsInPodStatus(pod, r.Addr) && a.pools.encodedGatewayAndRoutes(r.Addr) != nil
-	}
-	return slices.ContainsFunc(entries, isServed) || slices.ContainsFunc(reported.Addresses, isFromPool)
+	})
+}
+
+func (a *Agent) isFromPool(r lease.EndpointAddress) bool {
+	return a.pools.encodedGatewayAndRoutes(r.Addr) != nil
 }
 
 // isWithoutSandbox reports whether no ADD has asked for the address of an entry, or its sandboxes are known to have ended.

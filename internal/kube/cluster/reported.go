@@ -75,17 +75,17 @@ func NetworkStatus(pod *corev1.Pod) (all []InterfaceStatus) {
 	return all
 }
 
-// HasOutdatedNetworkStatus reports whether Multus' network-status annotation is about another sandbox than the pod's
+// NetworkStatusLacksPodIP reports whether Multus' network-status annotation is about another sandbox than the pod's
 // status: it gives the first interface addresses, and lists none of the pod's IPs. Multus leaves the annotation when a
-// sandbox ends. While it makes the next one, the annotation is the newer of the two.
-func HasOutdatedNetworkStatus(pod *corev1.Pod) (isOutdated bool) {
+// sandbox ends.
+func NetworkStatusLacksPodIP(pod *corev1.Pod) (hasOther bool) {
 	for _, s := range NetworkStatus(pod) {
 		for _, ip := range s.IPs {
 			if slices.Contains(pod.Status.PodIPs, corev1.PodIP{IP: ip}) {
 				return false
 			}
-			isOutdated = isOutdated || cmp.Or(s.Interface, FirstInterface) == FirstInterface
+			hasOther = hasOther || cmp.Or(s.Interface, FirstInterface) == FirstInterface
 		}
 	}
-	return isOutdated
+	return hasOther
 }
