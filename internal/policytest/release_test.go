@@ -54,9 +54,10 @@ func mayWriteItsObjects(t *testing.T, release string) {
 		if e.Status.Current.Node == "" {
 			continue // An administrator has applied it from an export.
 		}
-		created := e.DeepCopy() // the controller has added these since
-		delete(created.Annotations, identity.RetainedAfterAnnotation)
-		delete(created.Annotations, identity.RetainedSinceAnnotation)
+		created := e.DeepCopy()
+		for key := range identity.RetentionAnnotationsOf(e).Patch() { // The controller has added these since.
+			delete(created.Annotations, key)
+		}
 		for _, w := range []Write{ofEndpoint(nil, created, nil), ofEndpoint(e, e, nil)} {
 			w.Node = e.Status.Current.Node
 			if err := policies.Judge(t.Context(), w); err != nil {

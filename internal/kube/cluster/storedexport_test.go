@@ -23,7 +23,8 @@ func TestAPIServerTakesTheExportOfEachReleaseWhole(t *testing.T) {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
 			client := dynamic.NewForConfigOrDie(servers.Config(t))
 			text := string(apitest.Must[[]byte](t)(os.ReadFile(path)))
-			for document := range strings.SplitSeq(strings.TrimPrefix(text, "---\n"), "\n---\n") {
+			_, objects, _ := strings.Cut(text, "---\n") // Notes may come first.
+			for document := range strings.SplitSeq(objects, "\n---\n") {
 				var o unstructured.Unstructured
 				if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 					t.Fatal(err)
