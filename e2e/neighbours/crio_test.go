@@ -3,9 +3,12 @@
 package neighbours
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
 // The node has no runtime of this class, so the kubelet leaves the pod's sandbox to the test.
@@ -21,6 +24,31 @@ spec:
   nodeName: %s
   containers: [{name: nginx, image: nginx, imagePullPolicy: Never}]
 `
+
+// This network has CNI 1.0.0, like CRI-O's own, so CRI-O follows each ADD with a CHECK. Flannel's has 0.3.1.
+const (
+	checkedNetworkPath = "/etc/cni/net.d/05-checked.conflist"
+	checkedNetwork     = `{"cniVersion": "1.0.0", "name": "checked", "plugins": [
+  {"type": "ptp", "ipMasq": true, "ipam": {"type": "host-local", "subnet": "10.85.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}},
+  {"type": "portmap", "capabilities": {"portMappings": true}}]}`
+)
+
+// startPodsLikeCRIOBesideCNI100 gives one node that default network for a while, and tries both kinds of Multus.
+func (s *site) startPodsLikeCRIOBesideCNI100(helm string) {
+	s.onNode(worker, "echo '"+checkedNetwork+"' >"+checkedNetworkPath)
+	for _, kind := range []string{"thick", "thin"} {
+		s.upgrade(helm, "--set", "multus.multusCNI.type="+kind)
+		s.await(time.Minute, "Multus has CNI 1.0.0", func(ctx context.Context) error {
+			_, err := s.cluster.OnNode(ctx, worker, `jq --exit-status '.cniVersion == "1.0.0"' /etc/cni/net.d/00-multus.conflist`)
+			return err
+		})
+		s.startPodLikeCRIO()
+	}
+	// Multus' entry point waits for a default network that has gone.
+	s.onNode(worker, "rm "+checkedNetworkPath)
+	s.kubectl("--namespace", cluster.Namespace, "delete", "pods", "--selector=app.kubernetes.io/component=multus", "--field-selector=spec.nodeName="+worker)
+	s.awaitRollout(cluster.Namespace, "daemonset/holdfast-multus")
+}
 
 // startPodLikeCRIO makes the calls of CRI-O by CRI-O's own library. CRI-O itself does not run.
 func (s *site) startPodLikeCRIO() {

@@ -18,6 +18,7 @@ func TestOldestKubernetesAndHelmBesideFlannel(t *testing.T) {
 		step{"statefulset.md holds", (*site).runDemo},
 		step{"every kind of pod reaches every other", (*site).reachEverything},
 		step{"CRI-O's library starts and stops a pod", (*site).startPodLikeCRIO},
+		step{"it does so beside a network of CNI 1.0.0", func(s *site) { s.startPodsLikeCRIOBesideCNI100(oldestHelm) }},
 		step{"Helm upgrades and rolls back", func(s *site) { s.upgradeAndRollBack(oldestHelm) }},
 		step{"Helm uninstalls", func(s *site) { s.uninstall(oldestHelm) }},
 	)

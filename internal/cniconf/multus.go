@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/containernetworking/cni/pkg/version"
 )
 
 const (
@@ -107,7 +109,7 @@ func (m *Multus) Write(name string, generated []byte) (path string, err error) {
 	// Istio's installer accepts its copy only if the main file is a list.
 	targets, usedByRuntime := n.listTargets(files)
 	isChained := len(targets) > 1 || len(n.planChain(files, targets[0], conf, usedByRuntime == n.mainName)) > 0
-	if isChained || replaced {
+	if isChained || replaced || hasCHECK(conf) {
 		if generated, err = json.Marshal(toConfList(conf, isChained)); err != nil {
 			return "", err
 		}
@@ -173,8 +175,18 @@ func (m *Multus) chooseDefaultNetwork(files listing, entryPointsChoice map[strin
 	return entryPointsChoice
 }
 
+// hasCHECK reports whether the configuration's CNI version has the command CHECK.
+func hasCHECK(conf map[string]any) bool {
+	name, _ := conf["cniVersion"].(string)
+	has, _ := version.GreaterThanOrEqualTo(name, "0.4.0") // A runtime refuses a version that cannot be read.
+	return has
+}
+
 // toConfList converts Multus' configuration into a list. If isChained is set, the list and the default network
 // get the CNI version with which other plugins can follow Multus.
+//
+// The list forbids CHECK. CRI-O sends that after each ADD, and Multus passes it to its own default network even
+// for a pod that has named another one. Such a pod would never start.
 func toConfList(conf map[string]any, isChained bool) map[string]any {
 	list := networkLevelSettings(conf)
 	list["plugins"] = withoutNameAndCNIVersion(pluginsOf(conf))
@@ -183,6 +195,9 @@ func toConfList(conf map[string]any, isChained bool) map[string]any {
 		if delegate := findDefaultNetwork(list); delegate != nil {
 			delegate["cniVersion"] = chainedPluginCNIVersion
 		}
+	}
+	if hasCHECK(list) {
+		list["disableCheck"] = true
 	}
 	return list
 }

@@ -238,6 +238,9 @@ func (n *meshNode) checkPodsStart() object {
 	if (calls[0]["type"] == "multus") != (n.keeper != nil) {
 		n.fail("%s begins with %s", name, calls[0]["type"])
 	}
+	if n.keeper != nil && conf["cniVersion"] != "0.3.1" && conf["disableCheck"] != true {
+		n.fail("CRI-O would send CHECK to Multus in %s", name)
+	}
 	isHoldfastsNetwork := n.keeper != nil && n.holdfast == "ours"
 	if (count(calls, "macvlan") == 1) != (n.ownFiles != nil || isHoldfastsNetwork) {
 		n.fail("%s calls Holdfast's network %d times", name, count(calls, "macvlan"))
@@ -296,6 +299,7 @@ func TestEachPodPassesHoldfastAndIstioOnceInAnyOrderOfInstallation(t *testing.T)
 	setups := []nodeSetup{
 		besideCalico(), withoutMultus(),
 		{"CNI 1.0.0", "10-flannel.conflist", flannelConf, "node"},
+		{"CNI 0.4.0", "10-calico.conflist", strings.Replace(calicoConf, "0.3.1", "0.4.0", 1), "node"},
 		{"a single plugin", "05-cilium.conf", singleConf, "node"},
 		{"Holdfast's list in Multus", "10-calico.conflist", calicoConf, "ours"},
 		{"a named default network", "10-calico.conflist", calicoConf, "named"},
