@@ -27,7 +27,7 @@ jobs:
           check-latest: true
           cache: false # A release is built from the sources alone.
       # `make release` takes cosign from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/micromamba/micromamba
           init-shell: none

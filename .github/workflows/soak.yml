@@ -42,7 +42,7 @@ jobs:
           check-latest: true
           cache-dependency-path: '**/go.sum'
       # Tests take cosign, and older versions of Kubernetes and Helm, from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/micromamba/micromamba
           init-shell: none

@@ -128,3 +128,30 @@ func resolveSetupGo(t *testing.T, inputs map[string]string) string {
 		return wanted + ".0" // Any patch release in the runner's cache satisfies the range.
 	}
 }
+
+func TestDependabotProposesTheProgramsOfOtherProjectsThatAReleaseShips(t *testing.T) {
+	text, err := os.ReadFile("../../.github/dependabot.yml")
+	var file struct {
+		Updates []struct {
+			Directories []string
+			Allow       []map[string]string
+		}
+	}
+	if err == nil {
+		err = yaml.Unmarshal(text, &file)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	allowed := map[string]string{}
+	for _, update := range file.Updates {
+		for _, rule := range update.Allow {
+			if slices.Contains(update.Directories, "/"+pins) {
+				allowed[rule["dependency-name"]] = rule["dependency-type"]
+			}
+		}
+	}
+	if want := map[string]string{"": "direct", multus: "all", plugins: "all"}; !maps.Equal(allowed, want) {
+		t.Errorf("Dependabot is allowed %v, want %v", allowed, want)
+	}
+}
