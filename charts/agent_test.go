@@ -74,7 +74,7 @@ func agentClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "every client gets metrics by default", func(t *testing.T) {
 		absent(t, flags("--metrics-address"), c.render(t), c.render(t, secureMetrics))
-		absent(t, mentions(t, "system:auth-delegator"), c.render(t), c.render(t, secureMetrics))
+		absent(t, mentions(t, "system:auth-delegator"), c.render(t, "spiderpoolAgent.spareRights=false"), c.render(t, secureMetrics))
 	})
 	claim(t, "metrics can be kept to accounts that may get them", func(t *testing.T) {
 		r := c.render(t, secureMetrics)

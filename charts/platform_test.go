@@ -33,6 +33,14 @@ func platformClaims(t *testing.T, c *chart) {
 		})
 		equal(t, "pods of the type spc_t", unconfined, []string{agent, controller, multus, loneController})
 	})
+	claim(t, "K3s without its flannel has the usual directories, and the pod CIDRs of its plugin", func(t *testing.T) {
+		r := c.render(t, "platform=k3s-no-flannel")
+		hasCNIDirectories(t, r, agent, "/opt/cni/bin", "/etc/cni/net.d")
+		hasCNIDirectories(t, r, multus, "/opt/cni/bin", "/etc/cni/net.d")
+		equal(t, "podCIDRType", r.coordinator(t).PodCIDRType, "auto")
+		equal(t, "the SELinux type", r.pod(t, agent).SecurityContext.SELinuxOptions.Type, "spc_t")
+		assumesPodNetwork(t, c.render(t, "platform=k3s-no-flannel", ownCNI), "10.42.0.0/16")
+	})
 	claim(t, "RKE2 has the usual directories", func(t *testing.T) {
 		r := c.render(t, "platform=rke2")
 		hasCNIDirectories(t, r, agent, "/opt/cni/bin", "/etc/cni/net.d")

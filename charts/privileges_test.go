@@ -25,7 +25,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 		least, usual := c.render(t, "--values="+filepath.Join(c.dir, "least-rights.yaml")), c.render(t)
 		for _, right := range []string{
 			"get virtualmachines", "patch ipamclaims", "delete ipamclaims", "list deployments", "list jobs", "delete spiderippools",
-			"list services", "create endpointslices", "delete pods",
+			"list services", "create endpointslices", "delete pods", "list events", "watch events",
 		} {
 			verb, resource, _ := strings.Cut(right, " ")
 			absent(t, func(r release) []string {
@@ -39,6 +39,25 @@ func privilegeClaims(t *testing.T, c *chart) {
 		absent(t, func(r release) []string {
 			return slices.DeleteFunc(slices.Collect(maps.Keys(r.webhooks())), func(key string) bool { return key != "mutating/affinity.holdfast.dev" })
 		}, least, usual)
+	})
+	claim(t, "the least rights have no spare ones, and leave networks and the kind of Multus alone", func(t *testing.T) {
+		values := "--values=" + filepath.Join(c.dir, "least-rights.yaml")
+		least := c.render(t, values)
+		listing := func(r release) (resources []string) {
+			for _, rule := range r.rightsOf(t, "holdfast-multus-installer")[""] {
+				if slices.Contains(rule.Verbs, "list") {
+					resources = append(resources, rule.Resources...)
+				}
+			}
+			return resources
+		}
+		absent(t, listing, least, c.render(t, thickMultus, values))
+		absent(t, objects("ClusterRoleBinding/holdfast-metrics"), least, c.render(t))
+		for want, r := range map[string]release{"false": least, "true": c.render(t, "spiderpoolController.noNetworkEvents=null")} {
+			variable := corev1.EnvVar{Name: "HOLDFAST_EXPLAIN_REFUSALS", Value: want}
+			equal(t, "the controller is told "+want, slices.Contains(r.container(t, controller, "controller").Env, variable), true)
+		}
+		equal(t, "the settings of networks", least.settings(t), c.render(t).settings(t))
 	})
 	claim(t, "every container drops all capabilities and adds those that it needs", func(t *testing.T) {
 		got := map[string]*corev1.Capabilities{}

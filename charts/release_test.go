@@ -76,8 +76,8 @@ func (r release) add(scheme *runtime.Scheme, document []byte) error {
 	if r[key] != nil {
 		return fmt.Errorf("%s is rendered twice", key)
 	}
-	// The type of this kind is in a module that the project does not require.
-	if fields.GetKind() == "CustomResourceDefinition" {
+	// The types of these kinds are in modules that the project does not require.
+	if slices.Contains([]string{"CustomResourceDefinition", "PodMonitor", "PrometheusRule"}, fields.GetKind()) {
 		r[key] = &fields
 		return nil
 	}

@@ -1,7 +1,10 @@
 package charts_test
 
 import (
+	"os"
+	"regexp"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -53,10 +56,14 @@ func upgradeClaims(t *testing.T, c *chart) {
 	claim(t, "no job installs the CRDs at first", func(t *testing.T) {
 		absent(t, mentions(t, "install-crds"), c.render(t), c.render(t, "--is-upgrade"))
 	})
-	claim(t, "an upgrade changes a tenth of the nodes at a time", func(t *testing.T) {
-		tenth := intstr.FromString("10%")
-		replacesAtOnce(t, c.render(t), tenth)
-		equal(t, "the thick Multus", get[appsv1.DaemonSet](t, c.render(t, thickMultus), multus).Spec.UpdateStrategy.RollingUpdate.MaxUnavailable, &tenth)
+	claim(t, "where Helm sees no nodes, one that is down does not stall the others", func(t *testing.T) {
+		two := intstr.FromInt32(2)
+		replacesAtOnce(t, c.render(t), two)
+		equal(t, "the thick Multus", get[appsv1.DaemonSet](t, c.render(t, thickMultus), multus).Spec.UpdateStrategy.RollingUpdate.MaxUnavailable, &two)
+	})
+	claim(t, "the limit for agents is not that of the controllers", func(t *testing.T) {
+		set := get[appsv1.DaemonSet](t, c.render(t, "spiderpoolAgent.maxUnavailable=3"), controller)
+		equal(t, "maxUnavailable", set.Spec.UpdateStrategy.RollingUpdate.MaxUnavailable.String(), "51%")
 	})
 	claim(t, "the values of an earlier release keep their share", func(t *testing.T) {
 		replacesAtOnce(t, c.render(t, "spiderpoolAgent.maxUnavailable=51%", "spiderpoolAgent.updateStrategy=null", "plugins=null", "multus.multusCNI.daemon=null"), intstr.FromString("51%"))
@@ -86,4 +93,20 @@ func upgradeClaims(t *testing.T, c *chart) {
 		waiting := daemonSets(func(spec appsv1.DaemonSetSpec) bool { return spec.MinReadySeconds != 0 })
 		equal(t, "DaemonSets with minReadySeconds", waiting(c.render(t)), []string{agent})
 	})
+}
+
+// A round has the end of the old pod, the pull of an image, and the start of the new pod.
+func TestCommandsOfTheManualWaitForTenRoundsOfTwoMinutes(t *testing.T) {
+	for _, page := range []string{"upgrade.md", "networks.md"} {
+		text, err := os.ReadFile("../docs/" + page)
+		commands := regexp.MustCompile(`(?m)^helm (?:upgrade|rollback) holdfast (?:.*--timeout (\S+))?.*`).FindAllStringSubmatch(string(text), -1)
+		if len(commands) == 0 {
+			t.Errorf("%s has no command: %v", page, err)
+		}
+		for _, command := range commands {
+			if timeout, _ := time.ParseDuration(command[1]); timeout < 20*time.Minute {
+				t.Errorf("%s gives up too early: %s", page, command[0])
+			}
+		}
+	}
 }

@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ internal/jobs/install/
-//scenario:takes 13m
+//scenario:takes 16m
 
 package e2e
 
@@ -114,5 +114,24 @@ func TestPilotWithOnDeleteUpgradesOnlyTheChosenNode(t *testing.T) {
 		if nodes := s.nodesWithNewPods(component, old); !slices.Equal(nodes, []string{pilot}) {
 			t.Errorf("%q have a new %s, want only %s", nodes, component, pilot)
 		}
+	}
+}
+
+func TestUpgradeGoesOnBesideANodeWhoseRuntimeIsDown(t *testing.T) {
+	s := begin(t, "not-ready")
+	down := s.workers()[1]
+	runtime := func(command, readiness string) {
+		t.Helper()
+		_, err := s.cluster.OnNode(s.ctx, down, "systemctl "+command+" containerd")
+		s.must(err)
+		s.must(s.kubectl("", "wait", "node/"+down, "--for=condition=Ready="+readiness, "--timeout=2m"))
+	}
+	t.Cleanup(func() { upgrade(t) })
+	defer runtime("start", "True")
+	runtime("stop", "False")
+	agents := s.podsOf("agent")
+	s.helm("upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values", "--timeout=3m", "--set", usualShare+",spiderpoolAgent.podAnnotations.e2e=not-ready")
+	if nodes := s.nodesWithNewPods("agent", agents); len(nodes) != len(agents)-1 || slices.Contains(nodes, down) {
+		t.Errorf("%q have a new agent, want all but %s", nodes, down)
 	}
 }

@@ -1,15 +1,18 @@
 //go:build e2e
 
 //scenario:covers charts/ internal/jobs/install/
-//scenario:takes 4m
+//scenario:takes 7m
 
 package e2e
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
 // The network's IPAM is in a second directory of plugins, and keeps its addresses on the node's disk.
@@ -57,4 +60,36 @@ test -e ` + onDiskAddress + `; ip netns delete e2e; mv /run/multus/multus.sock{.
 		_, err := s.cluster.OnNode(ctx, node, "test ! -e "+onDiskAddress)
 		return err
 	})
+}
+
+// The upgrade also renames the agents' ConfigMap, so the old agent has only its own copy of the settings.
+func TestPodsStartOnANodeWithTheOldDaemonAfterASwitchToThinWithOnDelete(t *testing.T) {
+	installed(t, "--set", thick)
+	s := begin(t, "to-thin")
+	pool, pilot, old := s.pool("p", "10.6.26.65-10.6.26.124"), s.workers()[0], s.workers()[1]
+	const ofNodes = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component in (agent,multus)"
+	starts := func(name, node string) {
+		t.Helper()
+		s.bare(name, template(name, pool, onNode(node)))
+		s.ready(name, 1)
+	}
+	multuses := s.podsOf("multus")
+	s.helm("upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values",
+		"--set", thin+",spiderpoolAgent.updateStrategy.type=OnDelete,global.configName=renamed")
+	starts("beside-daemon", old)
+
+	s.must(s.kubectl("", "--namespace", cluster.Namespace, "delete", "pods", "--field-selector", "spec.nodeName="+pilot, "--selector", ofNodes))
+	starts("on-pilot", pilot)
+
+	// A changed pod has its kubelet renew its volumes. Its containers then start again, as after a boot.
+	s.must(s.kubectl("", "--namespace", cluster.Namespace, "annotate", "pods", "--field-selector", "spec.nodeName="+old, "--selector", ofNodes, "e2e=boot"))
+	_, err := s.cluster.OnNode(s.ctx, old, `crictl stopp $(crictl pods --quiet --state ready --label app.kubernetes.io/name=holdfast)`)
+	s.must(err)
+	starts("after-boot", old)
+	if nodes := s.nodesWithNewPods("multus", multuses); !slices.Equal(nodes, []string{pilot}) {
+		t.Errorf("%q have the thin Multus, want only %s", nodes, pilot)
+	}
+
+	s.helm("rollback", cluster.Release, "--wait")
+	starts("rolled-back", pilot)
 }

@@ -1,5 +1,6 @@
 # These values give Holdfast the least rights with which pools, networks and StatefulSets still work.
 # Each line removes a feature: leave out those of features that you use.
+# They change no network, and leave the kind of Multus as it is: the default, thin, has no privileged daemon.
 ipam:
   # Without virtual machines, the controller does not read them, and writes no IPAMClaims.
   enableKubevirtStaticIP: false
@@ -10,9 +11,9 @@ spiderpoolController:
   endpointSlices: {enabled: false}
   # Without node affinity, it neither changes nor deletes pods.
   podNodeAffinity: {enabled: false, replacePods: false}
-multus:
-  # Only networks of this namespace may run any plugin as root, and only these serve other namespaces.
-  pluginNamespaces: [kube-system]
-  sharedNamespaces: [kube-system]
-  # The thin Multus has no privileged daemon.
-  multusCNI: {type: thin}
+  # Without the event NoNetwork, it reads no events.
+  noNetworkEvents: {enabled: false}
+spiderpoolAgent:
+  # Without spare rights, only `helm upgrade` can turn the thick Multus off while pods start. Leave this line out
+  # for a rollback or a sync of Argo CD that does so.
+  spareRights: false

@@ -6,6 +6,13 @@ k3s:
   podNetwork: 10.42.0.0/16
   podNetworkPattern: ^10\.42\.
   seLinuxOptions: {type: spc_t}
+# K3s moves its CNI directories only for its own flannel.
+k3s-no-flannel:
+  programHostPaths: [/var/lib/rancher/k3s/data/current/bin, /var/lib/rancher/k3s/data/current/bin/aux]
+  podNetwork: 10.42.0.0/16
+  podNetworkPattern: ^10\.42\.
+  seLinuxOptions: {type: spc_t}
+  hasOtherPlugin: true
 rke2:
   podNetwork: 10.42.0.0/16
   podNetworkPattern: ^10\.42\.

@@ -2,7 +2,7 @@
 # is accepted: the notes of the release list what has no effect. The chart refuses unknown
 # values (values.schema.json), but for the `global` ones of other charts.
 
-# k3s, rke2, openshift or microk8s, or empty for others. It changes the defaults for CNI
+# k3s, k3s-no-flannel, rke2, openshift or microk8s, or empty for others. It changes the defaults for CNI
 # directories, SELinux, Multus and the pod CIDR: see docs/platforms.md.
 platform: ""
 
@@ -213,6 +213,10 @@ spiderpoolController:
     # the addresses of any interface DNS names. If false, the controller has no right to read Services
     # or to write slices, and you have to delete the slices that it has written.
     enabled: true
+  noNetworkEvents:
+    # Give a pod that gets no network the event NoNetwork, which shortens the kubelet's to cause and cure.
+    # If false, the controller has no right to read events, which can quote the commands of any pod.
+    enabled: true
   podResourceInject:
     # Give a pod the networks and devices of a group of SpiderMultusConfigs, if it or its namespace
     # has the annotation cni.spidernet.io/rdma-resource-inject or
@@ -295,12 +299,16 @@ spiderpoolAgent:
         memory: 128Mi
   # Number or share of nodes on which an upgrade replaces the agent or Multus at a time, such as 2
   # or 25%. Nodes that are down count towards it. If empty, it is a tenth of the nodes and at least
-  # one, plus those that Helm sees down.
+  # one, plus those that Helm sees down. With Argo CD and `helm template`, which see no nodes, it is 2.
   maxUnavailable: ""
   updateStrategy:
     # RollingUpdate, or OnDelete: a node gets the agent and the Multus of an upgrade only when you
     # delete its pods.
     type: RollingUpdate
+  # Grant the rights of the thick Multus and of global.metricsAuthorization while these are off too, so
+  # that earlier pods keep them after a switch or a rollback. If false, they stay only for pods that
+  # `helm upgrade` sees.
+  spareRights: true
   # The nodes with an agent. Every node that runs pods needs one.
   nodeSelector:
     kubernetes.io/os: linux
@@ -318,8 +326,8 @@ spiderpoolAgent:
   seLinuxOptions: {}
 
 plugins:
-  # Install the reference plugins bandwidth, bridge, ipvlan, loopback, macvlan, portmap, ptp, tuning
-  # and vlan on nodes that lack them. The file of another installer is never replaced.
+  # Install the reference plugins bandwidth, bridge, ipvlan, loopback, macvlan, portmap, ptp, sbr,
+  # static, tuning and vlan on nodes that lack them. The file of another installer is never replaced.
   installCNI: true
 
 # A CNI configuration list that makes Holdfast the cluster's network plugin. Without Multus, the list is
@@ -414,8 +422,8 @@ multus:
     # or else the first configuration that Multus finds on the node.
     defaultCniCRName: ""
     # The spec of a SpiderMultusConfig that the chart creates by this name, such as
-    # {cniType: macvlan, macvlan: {master: [ens192]}}. If empty, create the network yourself:
-    # pods wait for it.
+    # {cniType: macvlan, macvlan: {master: [ens192]}}. It stays until you delete it. If empty, create
+    # the network yourself: pods wait for it.
     defaultCniSpec: {}
     log:
       # Multus' log level: debug, verbose, error, panic, or empty for no log.

@@ -16,8 +16,8 @@ const exitUnauthorized = 3
 func awaitAgentsCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "await-agents",
-		Usage: "wait until every reachable node runs this release",
-		Description: "It waits for new pods of all DaemonSets of the release, and names the nodes that do not answer.\n" +
+		Usage: "wait until every node that is up runs this release",
+		Description: "It waits for new pods of all DaemonSets of the release, and names the nodes that are down.\n" +
 			"The chart runs this at the end of each installation, upgrade and rollback.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "namespace", Required: true, EnvVars: []string{"POD_NAMESPACE"}, Usage: "`name` of the release's namespace"},
@@ -40,7 +40,7 @@ func runAwaitAgents(c *cli.Context) error {
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	silent, err := install.AwaitAgents(ctx, api, c.String("namespace"), func(reason string) {
+	down, err := install.AwaitAgents(ctx, api, c.String("namespace"), func(reason string) {
 		fmt.Fprintln(c.App.Writer, reason)
 	})
 	if apierrors.IsUnauthorized(err) {
@@ -49,9 +49,9 @@ func runAwaitAgents(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, node := range silent {
-		fmt.Fprintf(c.App.Writer, "%s does not answer: it gets its new agent when it is back\n", node)
+	for _, node := range down {
+		fmt.Fprintf(c.App.Writer, "%s does not answer, or is not ready: it gets its new agent when it is back\n", node)
 	}
-	fmt.Fprintln(c.App.Writer, "all nodes that answer work with this release")
+	fmt.Fprintln(c.App.Writer, "all nodes that are up work with this release")
 	return nil
 }

@@ -119,7 +119,7 @@ func (i *interrupted) Write(text []byte) (int, error) {
 	return i.Builder.Write(text)
 }
 
-func TestNodeThatDoesNotAnswerIsNotAwaited(t *testing.T) {
+func TestNodeThatIsDownIsNotAwaited(t *testing.T) {
 	config := servers.Config(t)
 	a := installAgents(t, config)
 	kubeconfig := asJob(t, config)
@@ -139,15 +139,36 @@ func TestNodeThatDoesNotAnswerIsNotAwaited(t *testing.T) {
 	a.node(t, "serving", corev1.ConditionTrue, "new")
 	a.node(t, "silent", corev1.ConditionUnknown, "old")
 	await(false, "silent does not answer")
-	node, err := a.CoreV1().Nodes().Get(t.Context(), "silent", metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
+	for _, state := range nodeStates() {
+		node := apitest.Must[*corev1.Node](t)(a.CoreV1().Nodes().Get(t.Context(), "silent", metav1.GetOptions{}))
+		node.Status.Conditions[0] = state.ready
+		apitest.Must[*corev1.Node](t)(a.CoreV1().Nodes().UpdateStatus(t.Context(), node, metav1.UpdateOptions{}))
+		if state.isDown {
+			await(false, "silent does not answer")
+		} else {
+			await(true, "DaemonSet holdfast has no new pod that is ready on silent")
+		}
 	}
-	node.Status.Conditions[0].Status = corev1.ConditionTrue
-	if _, err := a.CoreV1().Nodes().UpdateStatus(t.Context(), node, metav1.UpdateOptions{}); err != nil {
-		t.Fatal(err)
+}
+
+type nodeState struct {
+	ready  corev1.NodeCondition
+	isDown bool
+}
+
+// nodeStates returns conditions as kubelets and the controller of nodes write them.
+func nodeStates() []nodeState {
+	const noNetwork = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized"
+	ready := func(status corev1.ConditionStatus, message string) corev1.NodeCondition {
+		return corev1.NodeCondition{Type: corev1.NodeReady, Status: status, Message: message}
 	}
-	await(true, "DaemonSet holdfast has no new pod that is ready on silent")
+	return []nodeState{
+		{ready(corev1.ConditionTrue, "kubelet is posting ready status"), false},
+		{ready(corev1.ConditionFalse, noNetwork), false},
+		{ready(corev1.ConditionUnknown, "Kubelet stopped posting node status."), true},
+		{ready(corev1.ConditionFalse, "container runtime is down"), true},
+		{ready(corev1.ConditionFalse, "["+noNetwork+", node is shutting down]"), true},
+	}
 }
 
 func TestChartsJobFailsOnTheExitCodeOfARejectedAccount(t *testing.T) {

@@ -173,7 +173,7 @@ func TestHelmInstallsOverTheCRDsOfAnotherRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.run(t, c.helm, "install", "holdfast", "./holdfast", editableValues)
-	c.hasFields(t, "another installation", strings.Replace(edited, "9000 bond0", "1500 169.254.0.0/16 ens192", 1))
+	c.hasFields(t, "another installation", strings.Replace(edited, "9000", "1500 169.254.0.0/16", 1))
 }
 
 func TestHelmDryRunsSucceedBeforeTheCRDsExist(t *testing.T) {

@@ -249,17 +249,13 @@ of sentences. Others belong to other charts, which get the same values. */ -}}
 {{- $lines | toJson -}}
 {{- end }}
 
-{{- /* Where a job with the rights of the cluster's duties runs: on trusted nodes that answer. Its
+{{- /* Where a job with the rights of the cluster's duties runs: on trusted nodes that are not down. Its
 tolerations may let it start on the others, and Helm would wait for it in vain. Arguments as for
 holdfast.onTrustedNodes. */ -}}
 {{- define "holdfast.onAnsweringNodes" -}}
 {{- $where := include "holdfast.onTrustedNodes" . | fromYaml -}}
 {{- $others := list -}}
-{{- range $node := (lookup "v1" "Node" "" "").items -}}
-{{- range dig "status" "conditions" list $node -}}
-{{- if and (eq .type "Ready") (eq .status "Unknown") }}{{ $others = append $others (dict "key" "metadata.name" "operator" "NotIn" "values" (list $node.metadata.name)) }}{{ end -}}
-{{- end -}}
-{{- end -}}
+{{- range include "holdfast.nodesDown" .context | fromJsonArray }}{{ $others = append $others (dict "key" "metadata.name" "operator" "NotIn" "values" (list .)) }}{{ end -}}
 {{- if $others -}}
 {{- $affinity := $where.affinity | default dict -}}
 {{- $node := $affinity.nodeAffinity | default dict -}}

@@ -1,6 +1,6 @@
 {{- /*
 Has Helm wait for the agents. `--wait` accepts a DaemonSet of which as many pods are missing as an upgrade
-replaces at a time, which may be all. So a job looks at each node, and leaves out those that do not answer:
+replaces at a time, which may be all. So a job looks at each node, and leaves out those that are down:
 without `--wait`, an upgrade succeeds beside them.
 
 In a cluster without nodes there is nothing to wait for.

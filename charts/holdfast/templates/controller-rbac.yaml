@@ -186,10 +186,16 @@ rules:
     verbs: [get, list, watch]
   {{- end }}
   # An event says why a pool is not reached or a SpiderMultusConfig not rendered, or what is wrong
-  # with the annotation of a StatefulSet. A kubelet's event says why a pod got no network.
+  # with the annotation of a StatefulSet.
   - apiGroups: [""]
     resources: [events]
-    verbs: [list, watch, create, patch]
+    verbs: [create, patch]
+  {{- if dig "noNetworkEvents" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  # A kubelet's event says why a pod got no network.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -7,8 +7,6 @@ whether there is a control plane, and a DaemonSet cannot prefer one. A Deploymen
 The DaemonSet stays, without pods, because `kubectl apply` and Argo CD without pruning delete no object, and
 would leave an earlier release's controller on every node.
 */ -}}
-{{- $agent := .Values.spiderpoolAgent -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
 {{- $nodes := include "holdfast.trustedNodes" . -}}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -24,7 +22,7 @@ spec:
     type: RollingUpdate
     rollingUpdate:
       # Pods start without a controller. More than half keeps a node that is down from stalling the rollout.
-      maxUnavailable: {{ $agent.maxUnavailable | default "51%" }}
+      maxUnavailable: 51%
   template:
     {{- include "holdfast.controllerPod" (dict "context" . "nodes" (eq $nodes "unknown" | ternary "nowhere" $nodes)) | nindent 4 }}
 {{- if eq $nodes "unknown" }}
@@ -138,7 +136,7 @@ spec:
         - name: HOLDFAST_ENDPOINT_SLICES
           value: {{ dig "endpointSlices" "enabled" true $controller | quote }}
         - name: HOLDFAST_EXPLAIN_REFUSALS
-          value: "true"
+          value: {{ dig "noNetworkEvents" "enabled" true $controller | quote }}
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: POD_NAME

@@ -5,6 +5,7 @@
 not have the command. */ -}}
 {{- $network := $agent.nodeNetwork | default dict -}}
 {{- $dranet := and (.Values.dranet).enabled ((.Values.dranet).socketHostPath | default "/run/holdfast/dranet.sock") -}}
+{{- $files := (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -22,8 +23,7 @@ spec:
       labels: {{- include "holdfast.labels" . | nindent 8 }}
         app.kubernetes.io/component: agent
       annotations:
-        # The agent reads its configuration only at the start.
-        checksum/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum }}
+        {{- include "holdfast.fileAnnotations" $files | nindent 8 }}
         {{- with include "holdfast.scrape" (dict "of" $agent "secure" .Values.global.metricsAuthorization "port" 5711) }}
         {{- . | nindent 8 }}
         {{- end }}
@@ -232,9 +232,7 @@ spec:
         {{- end }}
       volumes:
         {{- include "holdfast.tokenVolume" . | nindent 8 }}
-        - name: config
-          configMap:
-            name: {{ .Values.global.configName }}
+        {{- include "holdfast.fileVolume" (dict "name" .Values.global.configName "files" $files) | nindent 8 }}
         - name: socket
           hostPath:
             path: {{ dir .Values.global.ipamUNIXSocketHostPath }}

@@ -8,6 +8,10 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
+  # No pod starts on a node whose Multus has a default network that is gone.
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
 spec: {{- toYaml $multus.defaultCniSpec | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
-{{- if .Values.global.metricsAuthorization }}
+{{- $secure := not (empty .Values.global.metricsAuthorization) }}
+{{- if or $secure (include "holdfast.earlierPodsMayHave" (list . "--metrics-address")) }}
 # The agents ask the API server for the account of a token, and whether it may get /metrics.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -10,7 +11,7 @@ roleRef:
   kind: ClusterRole
   name: system:auth-delegator
 subjects:
-  {{- range list "holdfast" "holdfast-controller" }}
+  {{- range $secure | ternary (list "holdfast" "holdfast-controller") (list "holdfast") }}
   - kind: ServiceAccount
     name: {{ . }}
     namespace: {{ $.Release.Namespace }}

@@ -9,7 +9,6 @@
 {{- $shared := .Values.multus.sharedNamespaces | default list | join "," -}}
 {{- $installer := printf "%s-installer" $multus.name -}}
 {{- $thick := eq (include "holdfast.multusType" .) "thick" -}}
-{{- $verbs := $thick | ternary "[get, list, watch]" "[get]" -}}
 {{- $netns := .Values.spiderpoolAgent.netnsHostPath | default "/var/run/netns" -}}
 {{- $paths := include "holdfast.multusDaemonPaths" . | fromJson -}}
 {{- $installed := include "holdfast.installedMultus" . | fromJson -}}
@@ -24,7 +23,7 @@ metadata:
 ---
 {{- end }}
 # The permissions of the plugin on the nodes, which uses this account for every pod. The thick plugin's
-# daemon has them with the token of its pod.
+# daemon has them with the token of its pod. That pod can get the plugin's token in any case.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -33,10 +32,10 @@ metadata:
 rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: {{ $verbs }}
+    verbs: [get]
   - apiGroups: [""]
     resources: [pods]
-    verbs: {{ $verbs }}
+    verbs: [get]
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [update]
@@ -54,7 +53,7 @@ roleRef:
   kind: ClusterRole
   name: {{ $multus.name }}
 subjects:
-  {{- range $thick | ternary (list $multus.name $installer) (list $multus.name) }}
+  {{- range list $multus.name $installer }}
   - kind: ServiceAccount
     name: {{ . }}
     namespace: {{ $.Release.Namespace }}
@@ -73,6 +72,15 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+  {{- if or $thick (include "holdfast.earlierPodsMayHave" (list . "multus-daemon")) }}
+  # The thick plugin's daemon has caches.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list, watch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -131,7 +139,21 @@ subjects:
     name: {{ . }}
     namespace: {{ $.Release.Namespace }}
 {{- end }}
-{{- if or $thick (ne $delegates "node") }}
+{{- /* The plugin on the node passes the settings of networks on. The daemon ends unless it makes a configuration from
+another one: it makes one from its own file, and nothing reads it. Daemons of earlier releases have no copy of
+that file, so the thin plugin has it too. */}}
+{{- $daemon := dict "cniVersion" "1.0.0" "chrootDir" "/hostroot" "socketDir" "/hostroot/run/multus" "cniDir" "/hostroot/var/lib/cni/multus" "confDir" "/hostroot/etc/cni/multus/net.d" "logToStderr" true "cniConfigDir" "/dev/shm" "multusAutoconfigDir" "/etc/multus" "multusMasterCNI" "daemon.json" }}
+{{- with $multus.log.logLevel }}{{ $_ := set $daemon "logLevel" . }}{{ end }}
+{{- $files := dict "daemon.json" (toPrettyJson $daemon) }}
+{{- if eq $delegates "ours" }}
+{{- $_ := set $files "default-network.conflist" (include "holdfast.conflist" .) }}
+{{- else if eq $delegates "named" }}
+{{- $conf := dict "cniVersion" "0.3.1" "name" "multus-cni-network" "type" "multus" "kubeconfig" $kubeconfig "cniConf" $confDir "clusterNetwork" $multus.defaultCniCRName "multusNamespace" .Release.Namespace "retryDeleteOnError" true "capabilities" (dict "portMappings" true "bandwidth" true) }}
+{{- with $multus.log.logLevel }}{{ $_ := set $conf "logLevel" . }}{{ end }}
+{{- if ne .Values.global.cniBinHostPath $defaultBinDir }}{{ $_ := set $conf "binDir" .Values.global.cniBinHostPath }}{{ end }}
+{{- with $shared }}{{ $_ := set $conf "namespaceIsolation" true }}{{ $_ := set $conf "globalNamespaces" . }}{{ end }}
+{{- $_ := set $files "00-multus.conf" (toPrettyJson $conf) }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -139,27 +161,7 @@ metadata:
   name: {{ $multus.name }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
-data:
-  {{- if $thick }}
-  # The plugin on the node passes the settings of networks on. The daemon ends unless it makes a
-  # configuration from another one: it makes one from this file, and nothing reads it.
-  daemon.json: |
-    {{- $daemon := dict "cniVersion" "1.0.0" "chrootDir" "/hostroot" "socketDir" "/hostroot/run/multus" "cniDir" "/hostroot/var/lib/cni/multus" "confDir" "/hostroot/etc/cni/multus/net.d" "logToStderr" true "cniConfigDir" "/dev/shm" "multusAutoconfigDir" "/etc/multus" "multusMasterCNI" "daemon.json" }}
-    {{- with $multus.log.logLevel }}{{ $_ := set $daemon "logLevel" . }}{{ end }}
-    {{- toPrettyJson $daemon | nindent 4 }}
-  {{- end }}
-  {{- if eq $delegates "ours" }}
-  default-network.conflist: |
-    {{- include "holdfast.conflist" . | nindent 4 }}
-  {{- else if eq $delegates "named" }}
-  00-multus.conf: |
-    {{- $conf := dict "cniVersion" "0.3.1" "name" "multus-cni-network" "type" "multus" "kubeconfig" $kubeconfig "cniConf" $confDir "clusterNetwork" $multus.defaultCniCRName "multusNamespace" .Release.Namespace "retryDeleteOnError" true "capabilities" (dict "portMappings" true "bandwidth" true) }}
-    {{- with $multus.log.logLevel }}{{ $_ := set $conf "logLevel" . }}{{ end }}
-    {{- if ne .Values.global.cniBinHostPath $defaultBinDir }}{{ $_ := set $conf "binDir" .Values.global.cniBinHostPath }}{{ end }}
-    {{- with $shared }}{{ $_ := set $conf "namespaceIsolation" true }}{{ $_ := set $conf "globalNamespaces" . }}{{ end }}
-    {{- toPrettyJson $conf | nindent 4 }}
-  {{- end }}
-{{- end }}
+data: {{- toYaml $files | nindent 2 }}
 ---
 # Installs the plugin's binary, kubeconfig and configuration on each node. Without the
 # configuration, the runtime would use the next one, and pods would start in the wrong
@@ -182,10 +184,7 @@ spec:
     metadata:
       labels: {{- include "holdfast.labels" . | nindent 8 }}
         app.kubernetes.io/component: multus
-      annotations:
-        # Values that Multus reads only at the start. It checks the rest of the list of
-        # `cni` every second.
-        checksum/start: {{ printf "%s %s %s %s %s" $delegates $multus.defaultCniCRName .Values.cni.cniVersion $shared $multus.log.logLevel | sha256sum }}
+      annotations: {{- include "holdfast.fileAnnotations" $files | nindent 8 }}
     spec:
       serviceAccountName: {{ $installer }}
       automountServiceAccountToken: false
@@ -442,9 +441,7 @@ spec:
             path: {{ $confRoot }}
             type: DirectoryOrCreate
         {{- if or $thick (ne $delegates "node") }}
-        - name: config
-          configMap:
-            name: {{ $multus.name }}
+        {{- include "holdfast.fileVolume" (dict "name" $multus.name "files" $files) | nindent 8 }}
         {{- end }}
         {{- if $thick }}
         {{- $volumes := dict "node" "/" "run" "/run" "cache" "/var/lib/cni/multus" "netns" $netns "devices" "/var/lib/kubelet/pod-resources" "device-info" "/var/run/k8s.cni.cncf.io" }}

@@ -355,7 +355,7 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
 {{- if .install }}
 {{- $installer := printf "%s-installer" .name }}
 {{- /* The thick plugin's daemon has the token of its pod, which is that of the installer. */ -}}
-{{- range $name, $account := eq (include "holdfast.multusType" $) "thick" | ternary (dict .name .name (printf "%s-daemon" .name) $installer) (dict .name .name) }}
+{{- range $name, $account := dict .name .name (printf "%s-daemon" .name) $installer }}
 ---
 {{ include "holdfast.policyHead" (dict "context" $ "name" $name "account" $account) }}
   matchConstraints:

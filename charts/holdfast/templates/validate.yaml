@@ -17,12 +17,19 @@
 {{- end -}}
 {{- with $old }}{{ $wrong = append $wrong (printf "cni.cniVersion=1.1.0 needs containerd 2, and no pod would start on %s, which has containerd 1. Set cni.cniVersion=1.0.0" (first .)) }}{{ end -}}
 {{- end -}}
+{{- with and .Release.IsInstall (include "holdfast.wrongPlatform" .) }}{{ $wrong = append $wrong . }}{{ end -}}
 {{- $others := include "holdfast.otherDaemonSets" . | fromJson -}}
 {{- $multus := .Values.multus.multusCNI -}}
 {{- if and $others.spiderpool .Release.IsInstall -}}
 {{- $wrong = append $wrong (printf "Spiderpool runs as DaemonSet %s. Its plugin, socket and pools have the names of Holdfast's, so both would assign the same addresses. Uninstall it first, as docs/coming-from-another-ipam.md describes" (first $others.spiderpool)) -}}
 {{- else if and $multus.install $others.multus (not $multus.allowAnother) (not (include "holdfast.installedMultus" . | fromJson)) -}}
 {{- $wrong = append $wrong (printf "the cluster has a Multus already, DaemonSet %s. Set multus.multusCNI.install=false to use it. If it runs only on nodes that spiderpoolAgent.nodeSelector leaves out, set multus.multusCNI.allowAnother=true" (first $others.multus)) -}}
+{{- end -}}
+{{- if and (include "holdfast.agentsReplaceMultus" .) (include "holdfast.onDelete" .) }}{{ $wrong = append $wrong "multus.multusCNI.install=false removes Multus from all nodes at once, and with OnDelete their agents would not install the list of cni in its place. Set spiderpoolAgent.updateStrategy.type=RollingUpdate" }}{{ end -}}
+{{- /* Helm 3 adopts an object that an uninstall has left, and does not change it. */ -}}
+{{- with and .Release.IsInstall (not (include "holdfast.appliesOnServer" .)) (.Capabilities.APIVersions.Has "spiderpool.spidernet.io/v2beta1/SpiderMultusConfig") (include "holdfast.networkObject" . | fromYaml) -}}
+{{- $recorded := dig "metadata" "annotations" "holdfast.dev/chart-fields" "{}" (lookup .apiVersion .kind .metadata.namespace .metadata.name) | fromJson -}}
+{{- if and $recorded (ne (toJson $recorded.spec) (toJson .spec)) }}{{ $wrong = append $wrong (printf "an earlier installation has left its default network, which differs from multus.multusCNI.defaultCniSpec: run kubectl -n %s delete spidermultusconfig %s" .metadata.namespace .metadata.name) }}{{ end -}}
 {{- end -}}
 {{- $controller := include "holdfast.controller" . | fromJson -}}
 {{- if has (int $controller.httpPort) (list (int .Values.spiderpoolAgent.httpPort) (int .Values.spiderpoolAgent.webhookPort)) }}{{ $wrong = append $wrong (printf "spiderpoolController.httpPort=%d: an agent or the webhook has this port on the same nodes. Choose another one" (int $controller.httpPort)) }}{{ end -}}

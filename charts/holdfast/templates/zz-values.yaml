@@ -35,7 +35,9 @@ Helm renders the templates of a chart from the last name to the first, so all ot
 {{- if and $platform.seLinuxOptions (not $agent.seLinuxOptions) }}{{ $_ := set $agent "seLinuxOptions" $platform.seLinuxOptions }}{{ end -}}
 {{- if $platform.hasMultus }}{{ $_ := set $.Values.multus.multusCNI "install" false }}{{ end -}}
 {{- $c := include "holdfast.coordinator" $ | fromJson -}}
-{{- if eq $c.podCIDRType "auto" -}}
+{{- /* Another network plugin tells the controller its pod CIDRs, unless Holdfast is that plugin. */ -}}
+{{- $isTold := and $platform.hasOtherPlugin (eq (include "holdfast.multusDelegates" $) "node") -}}
+{{- if and (eq $c.podCIDRType "auto") (not $isTold) -}}
 {{- $assumed := dict "podCIDRType" "none" "hijackCIDR" (append ($c.hijackCIDR | default list) $platform.podNetwork) "assumes" $platform -}}
 {{- $_ := set $.Values "coordinator" (merge $assumed $c) -}}
 {{- end -}}
