@@ -52,6 +52,10 @@ rules:
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get]
+  # A pod is not deleted if its volume ties its successor to the same node.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims, persistentvolumes]
+    verbs: [get]
   {{- end }}
   - apiGroups: [holdfast.dev]
     resources: [ipblocks]

@@ -38,7 +38,11 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 		}
 		in.Endpoint = byName(endpoints)[id.Name]
 	}
-	if e, matters := explainAffinity(in, pod); matters {
+	volumes, err := cluster.ReadTiedVolumes(ctx, r.kube, pod)
+	if err != nil {
+		return nil, err
+	}
+	if e, matters := explainAffinity(in, pod, volumes...); matters {
 		return []affinity.Explanation{e}, nil
 	}
 	return nil, nil
@@ -46,8 +50,8 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 
 // explainAffinity explains a pod's added node affinity, and reports whether the explanation says anything. It
 // removes that affinity from a blocked pod, so that the pod's pools are also judged on the nodes that they exclude.
-func explainAffinity(in *affinity.Inputs, pod *corev1.Pod) (e affinity.Explanation, matters bool) {
-	if e = in.Explain(pod, slices.Collect(maps.Values(in.Nodes))); e.Blocked {
+func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, volumes ...cluster.TiedVolume) (e affinity.Explanation, matters bool) {
+	if e = in.Explain(pod, slices.Collect(maps.Values(in.Nodes)), volumes...); e.Blocked {
 		*pod = *affinity.WithoutAdded(pod)
 	}
 	return e, e.Blocked || len(e.Reasons)+len(e.Warnings) > 0
