@@ -40,7 +40,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 			return slices.DeleteFunc(slices.Collect(maps.Keys(r.webhooks())), func(key string) bool { return key != "mutating/affinity.holdfast.dev" })
 		}, least, usual)
 	})
-	claim(t, "the least rights have no spare ones, and leave networks and the kind of Multus alone", func(t *testing.T) {
+	claim(t, "the least rights have no spare ones, and leave the kind of Multus alone", func(t *testing.T) {
 		values := "--values=" + filepath.Join(c.dir, "least-rights.yaml")
 		least := c.render(t, values)
 		listing := func(r release) (resources []string) {
@@ -57,7 +57,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 			variable := corev1.EnvVar{Name: "HOLDFAST_EXPLAIN_REFUSALS", Value: want}
 			equal(t, "the controller is told "+want, slices.Contains(r.container(t, controller, "controller").Env, variable), true)
 		}
-		equal(t, "the settings of networks", least.settings(t), c.render(t).settings(t))
+		equal(t, "the settings of networks", least.settings(t), c.render(t, "multus.pluginNamespaces={kube-system}", "multus.sharedNamespaces={kube-system}").settings(t))
 	})
 	claim(t, "every container drops all capabilities and adds those that it needs", func(t *testing.T) {
 		got := map[string]*corev1.Capabilities{}

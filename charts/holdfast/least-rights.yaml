@@ -1,6 +1,6 @@
 # These values give Holdfast the least rights with which pools, networks and StatefulSets still work.
 # Each line removes a feature: leave out those of features that you use.
-# They change no network, and leave the kind of Multus as it is: the default, thin, has no privileged daemon.
+# They leave the kind of Multus as it is: the default, thin, has no privileged daemon.
 ipam:
   # Without virtual machines, the controller does not read them, and writes no IPAMClaims.
   enableKubevirtStaticIP: false
@@ -17,3 +17,9 @@ spiderpoolAgent:
   # Without spare rights, only `helm upgrade` can turn the thick Multus off while pods start. Leave this line out
   # for a rollback or a sync of Argo CD that does so.
   spareRights: false
+multus:
+  # Only networks of these namespaces may run any plugin as root, or make a VLAN interface, a bond or a bridge. Such a
+  # network elsewhere is refused, and LOSES ITS NetworkAttachmentDefinition: add the namespaces that have one.
+  pluginNamespaces: [kube-system]
+  # Only their networks serve the pods of other namespaces.
+  sharedNamespaces: [kube-system]
