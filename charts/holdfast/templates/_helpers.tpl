@@ -95,10 +95,15 @@ Without Multus, it also maintains Holdfast's file in a CNI directory that anothe
 {{- if and .Values.cni.install (not .Values.multus.multusCNI.install) }}true{{ end -}}
 {{- end }}
 
+{{- /* "true" if the nodes' default network is the list of `cni` with point-to-point links, or empty. */ -}}
+{{- define "holdfast.pointToPoint" -}}
+{{- $named := and .Values.multus.multusCNI.install .Values.multus.multusCNI.defaultCniCRName -}}
+{{- if and .Values.cni.install (eq .Values.cni.type "ptp") (not $named) }}true{{ end -}}
+{{- end }}
+
 {{- /* The name of the network whose pods all nodes have routes to, or empty. */ -}}
 {{- define "holdfast.routedNetwork" -}}
-{{- $named := and .Values.multus.multusCNI.install .Values.multus.multusCNI.defaultCniCRName -}}
-{{- if and .Values.cni.install (eq .Values.cni.type "ptp") (not $named) (dig "routes" true .Values.cni) }}{{ .Values.cni.name }}{{ end -}}
+{{- if and (include "holdfast.pointToPoint" .) (dig "routes" true .Values.cni) }}{{ .Values.cni.name }}{{ end -}}
 {{- end }}
 
 {{- /* Namespace and name of Cilium's ConfigMap. */ -}}

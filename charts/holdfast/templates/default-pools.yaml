@@ -13,7 +13,7 @@ metadata:
     helm.sh/resource-policy: keep
     # Argo CD honours Helm's annotation only when the application is deleted.
     argocd.argoproj.io/sync-options: Prune=false
-    {{- if include "holdfast.routedNetwork" .context }}
+    {{- if include "holdfast.pointToPoint" .context }}
     holdfast.dev/routed: "true"
     {{- end }}
 spec:
