@@ -494,7 +494,7 @@
 //     unless the pod ends first, or a pod on another node asks for that static address first.
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
 //     status, or from an endpoint of an earlier release. It stays on its interface if a pool of that interface has its
-//     subnet, even if that is another link now. An address that was placed ahead lacks the node's link until its
+//     subnet, or if none of them exists. An address that was placed ahead lacks the node's link until its
 //     endpoint is written again.
 //   - An address from another IPAM that only an annotation reports. Its tenant can hide it from the
 //     survey, and it does not count in a pool that is closed to the pod's namespace. An address

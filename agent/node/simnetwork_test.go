@@ -271,8 +271,8 @@ func (h *sim) noteRecords() {
 }
 
 // checkNetwork fails if an interface is answered with an address that does not work in its network. A record that
-// was rebuilt from a pod's status, or is from another IPAM, does not have the network. One that was placed ahead of
-// an ADD lacks the link, until the endpoint is written again.
+// was placed ahead of an ADD lacks the link, until the endpoint is written again. One without a network can only be
+// judged by the subnets of the interface's pools, and these may be deleted.
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
@@ -280,7 +280,9 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 		h.fail("the plugin rejects the answer for %s of %s: %v", ifname, p.name, err)
 	}
 	h.noteRecords()
-	if was, _ := cluster.DecodeAddressConfig(h.lastRecords[simRecorded{p.namespace, p.identity(), addr}]); !works && was.Network == n.name && was.Link == "" {
+	was, _ := cluster.DecodeAddressConfig(h.lastRecords[simRecorded{p.namespace, p.identity(), addr}])
+	lacksLink, cannotBeJudged := was.Network == n.name && was.Link == "", was.Network == "" && n.pool4 == "storage" && h.faults["pool deleted"] > 0
+	if !works && (lacksLink || cannotBeJudged) {
 		h.linkless[addr] = p.identity()
 	}
 	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity()) {
