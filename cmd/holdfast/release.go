@@ -17,7 +17,7 @@ func releaseAddressCommand() *cli.Command {
 		Usage:     "release an address that this node leases, unless a pod or a sandbox needs it",
 		ArgsUsage: "ADDRESS",
 		Description: "Flags come before the address. `kubectl holdfast release` finds the node of an address, and also\n" +
-			"looks for a StatefulSet that needs it.",
+			"looks for a StatefulSet that needs it. All addresses of a pod that is gone are released together, and named.",
 		Flags:  append(socketAndOutputFlags(), &cli.BoolFlag{Name: "dry-run", Usage: "only say whether the address would be released"}),
 		Action: runReleaseAddress,
 	}
