@@ -34,7 +34,7 @@ func networkPlays() []play {
 	}{
 		{"PodInAnotherNetworkGetsAnAddressOfIt", (*workload).changesNetwork},
 		{"NetworksKeepTheirAddressesOnOtherInterfaces", (*workload).changesInterfaces},
-		{"RecordsWithoutANetworkKeepTheirAddress", (*workload).upgradesWithoutNetwork},
+		{"RecordsWithoutANetworkKeepTheirAddressOnlyInItsSubnet", (*workload).upgradesWithoutNetwork},
 		{"JournalOfAnEarlierReleaseTellsTheNetwork", (*workload).upgradesWithNetwork},
 	} {
 		for _, v := range []variant{
@@ -277,14 +277,17 @@ func (w *workload) upgrade(p *instance, inEntries bool) {
 	w.start(p.on)
 }
 
-// The pod may be in the same network as before, with another pool in its annotation.
 func (w *workload) upgradesWithoutNetwork() {
 	home, lan := w.vlan("home", 1), w.vlan("lan", 2)
 	last := w.up(home)
-	w.down(last)
-	w.upgrade(last, false)
-	if next := w.launch([]vlan{lan}); !maps.Equal(next.interfaces, last.interfaces) {
-		w.Errorf("the pod has %v, and the last one had %v", next.interfaces, last.interfaces)
+	for _, network := range []vlan{home, lan} {
+		w.down(last)
+		w.upgrade(last, false)
+		next := w.up(network)
+		if stays := maps.Equal(next.interfaces, last.interfaces); stays != (network == home) {
+			w.Errorf("in network %s the pod has %v, and the last one had %v", network.name, next.interfaces, last.interfaces)
+		}
+		last = next
 	}
 }
 

@@ -27,7 +27,7 @@ func TestPodThatGetsASandboxWithoutMultusIsWarnedAndKeepsItsAddress(t *testing.T
 		s.Errorf("a new sandbox of Multus has the events %q (%v)", events, err)
 	}
 	s.Cleanup(func() { onNode("rm -f " + file) })
-	onNode(fmt.Sprintf(`echo '{"cniVersion": "0.3.1", "name": "boot", "plugins": [{"type": "ptp", "ipam": {"type": "host-local", "subnet": "10.99.0.0/24"}}]}' >%s
+	onNode(fmt.Sprintf(`echo '{"cniVersion": "0.3.1", "name": "boot", "plugins": [{"type": "ptp", "ipam": {"type": "host-local", "subnet": "10.78.99.0/24"}}]}' >%s
 for _ in $(seq 20); do crictl info | jq -e '.cniconfig.Networks[1].Config.Name == "boot"' && break; sleep 1; done
 `+stop, file, before[0].UID))
 	s.complains(&before[0], "Multus was not ready", "kubectl delete pod db-0")

@@ -29,7 +29,7 @@ spec:
 const (
 	checkedNetworkPath = "/etc/cni/net.d/05-checked.conflist"
 	checkedNetwork     = `{"cniVersion": "1.0.0", "name": "checked", "plugins": [
-  {"type": "ptp", "ipMasq": true, "ipam": {"type": "host-local", "subnet": "10.85.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}},
+  {"type": "ptp", "ipMasq": true, "ipam": {"type": "host-local", "subnet": "10.78.85.0/24", "routes": [{"dst": "0.0.0.0/0"}]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}`
 )
 

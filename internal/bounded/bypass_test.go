@@ -92,8 +92,8 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		"internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go",
 		"internal/controller/poolstatus/deletion.go", "internal/controller/subnets/membership.go",
 		"internal/kube/ownership/crd.go", "internal/kube/ownership/ownership.go", "internal/kube/ownership/ownership.go",
-		// Only the command holdfast reads a node's CNI files, up to a size.
-		"internal/nodeinfo/node.go",
+		// Only the commands of administrators describe CNI configurations, each of a file or an object of a limited size.
+		"internal/nodeinfo/cnifile.go",
 		// These are requests whose bodies are limited.
 		"agent/node/server.go", "agent/node/dranet.go", "internal/controller/admission/handler.go",
 		// These decode an answer of the API server into strings, in the place of client-go.

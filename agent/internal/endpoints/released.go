@@ -27,12 +27,12 @@ func (w *Writer) ReportReleasedAddresses(was, is *lease.Endpoint) {
 			_, ifname, _ := strings.Cut(a.Interface, ":")
 			a.Interface = strings.TrimRight(ifname, "+")
 		}
-		kind, cause := corev1.EventTypeWarning, "the pod has no address in its place, because its networks or pools have changed"
+		_, name, _ := strings.Cut(w.PodNameForQueueKey(nameOf(is).String()), "/")
+		pod, released := kube.PodReference(is.Namespace, name, types.UID(is.PodUID)), a.Addr.String()+" was kept for "+a.Interface+", and is released: "
 		if i := slices.IndexFunc(is.Addresses, a.SamePlace); i >= 0 {
-			kind, cause = corev1.EventTypeNormal, "that interface has "+is.Addresses[i].Addr.String()+" now"
+			w.Events.Event(pod, corev1.EventTypeNormal, "AddressReleased", released+"that interface has "+is.Addresses[i].Addr.String()+" now")
+		} else {
+			w.Events.Event(pod, corev1.EventTypeWarning, "AddressReleased", released+"the pod has no address in its place, because its networks or pools have changed")
 		}
-		_, pod, _ := strings.Cut(w.PodNameForQueueKey(nameOf(is).String()), "/")
-		w.Events.Eventf(kube.PodReference(is.Namespace, pod, types.UID(is.PodUID)), kind, "AddressReleased",
-			"%s was kept for %s, and is released: %s", a.Addr, a.Interface, cause)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // by node, so it would check each change against the watches of all nodes.
 type CachingClient struct {
 	lease.Cluster
-	// OnUpdate is told of each update of a cached endpoint. It may be nil.
+	// OnUpdate is called after each update of a cached endpoint. It may be nil.
 	OnUpdate func(was, is *lease.Endpoint)
 
 	mu sync.Mutex
