@@ -50,8 +50,8 @@ func (in *Input) linkOfPool(pool *v2beta1.SpiderIPPool) (kind linkKind, evidence
 	_, isAnnotated := pool.Annotations[v1alpha1.RoutedAnnotation]
 	if mayBeRouted := isDeclaredRouted(pool) || in.link() == routedLink; mayBeRouted && in.NodeAddresses != nil {
 		spec := in.specOnNode(pool)
-		neighbour, err := netip.ParseAddr(spec.Gateway)
-		if subnet, invalid := spec.Prefix(); err != nil && invalid == nil {
+		neighbour, _ := netip.ParseAddr(spec.Gateway) // A pool may have none, or a link-local one.
+		if subnet, err := spec.Prefix(); err == nil && !subnet.Contains(neighbour) {
 			neighbour = subnet.Addr()
 		}
 		if own, ok := FindLANOf(neighbour, in.NodeAddresses()); ok {

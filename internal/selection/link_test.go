@@ -11,7 +11,7 @@ import (
 )
 
 // inputWithRoutedNetwork is an interface in a cluster whose default network is routed. The node is on the LAN of the
-// pools shop and stale.
+// pools shop, shop6, stale and bare.
 func inputWithRoutedNetwork(t *testing.T, ifname, plugin string, defaults ...string) Input {
 	var pools []*v2beta1.SpiderIPPool
 	for _, p := range []struct{ name, routed, subnet, gateway, addr string }{
@@ -22,6 +22,7 @@ func inputWithRoutedNetwork(t *testing.T, ifname, plugin string, defaults ...str
 		{"vlan", "false", "10.7.0.0/16", "10.7.0.1", "10.7.0.9"},
 		{"shop", "", "10.6.0.0/16", "10.6.0.1", "10.6.0.9"},
 		{"stale", "true", "10.6.0.0/16", "10.6.0.1", "10.6.1.9"},
+		{"shop6", "", "fd00:6::/64", "fe80::1", "fd00:6::9"},
 		{"bare", "", "10.6.0.0/16", "", "10.6.2.9"},
 	} {
 		pool := pool4(p.name)
@@ -37,7 +38,8 @@ func inputWithRoutedNetwork(t *testing.T, ifname, plugin string, defaults ...str
 	in := newInput(t, pools...)
 	in.Interface, in.Config.Plugin, in.RoutedNetwork = ifname, plugin, "holdfast"
 	in.NodeAddresses = func() []netip.Prefix {
-		return []netip.Prefix{netip.MustParsePrefix("10.6.0.4/16"), netip.MustParsePrefix("10.244.0.1/24")} // The second is a bridge of a former plugin.
+		ofFormerPlugin := netip.MustParsePrefix("10.244.0.1/24")
+		return []netip.Prefix{netip.MustParsePrefix("10.6.0.4/16"), netip.MustParsePrefix("fd00:6::4/64"), ofFormerPlugin}
 	}
 	return in
 }
@@ -68,6 +70,7 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 		"ippool names a missing pool":   {pod: annotations{PoolAnnotation: `{"ipv4":["shp"]}`}, eth0: "!does not exist", net1: "!does not exist"},
 		"ippool without its network":    {pod: annotations{PoolAnnotation: `{"ipv4":["vlan"]}`}, eth0: "!names no network in the annotation"},
 		"a pool without a gateway":      {pod: annotations{PoolAnnotation: `{"ipv4":["bare"]}`}, eth0: "!the node has 10.6.0.4/16"},
+		"a link-local gateway":          {pod: annotations{PoolAnnotation: `{"ipv6":["shop6"]}`}, eth0: "!the node has fd00:6::4/64"},
 		"a further pool of the network": {pod: annotations{PoolAnnotation: `{"ipv4":["fresh"]}`}, eth0: "fresh/"},
 		"a wrong annotation of a pool":  {pod: annotations{PoolAnnotation: `{"ipv4":["stale"]}`}, eth0: "pods/", net1: "stale/"},
 
