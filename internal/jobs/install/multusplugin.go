@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -141,9 +142,12 @@ func (p *multusPlugin) getMissingPod(ctx context.Context, name string) error {
 // tryDaemon tries what only the thick plugin can get wrong, too: the daemon looks for plugins in its own
 // container, and an old one refuses the STATUS that runtimes send from CNI 1.1.0 on.
 func (p *multusPlugin) tryDaemon(ctx context.Context, request map[string]any, defaultPlugins []string) error {
-	if _, err := os.Stat(filepath.Join(p.Daemon.SocketDir, "multus.sock")); err != nil {
+	// The socket's file may be that of an earlier daemon.
+	socket, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(p.Daemon.SocketDir, "multus.sock"))
+	if err != nil {
 		return errors.New("the container daemon does not listen. On a node without shared mounts it cannot start: set multus.multusCNI.type=thin")
 	}
+	_ = socket.Close() // Nothing was sent.
 	for _, name := range defaultPlugins {
 		if !slices.ContainsFunc(strings.Split(p.Daemon.PluginDirs, ","), func(dir string) bool { return newPluginInstalledCheck(dir)(name) }) {
 			return fmt.Errorf("the daemon does not find the plugin %s of the default network. "+

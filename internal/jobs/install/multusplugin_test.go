@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -140,7 +141,9 @@ func TestPluginThatGivesUpOnASlowAPIServerPassesOnlyWithItsRights(t *testing.T) 
 func TestThickMultusWaitsForItsDaemonAndForThePluginsOfTheDefaultNetwork(t *testing.T) {
 	n := newStagedNode(t)
 	n.isNotReady(t, "not been tried")
-	n.plugin.Daemon = MultusDaemon{SocketDir: t.TempDir(), PluginDirs: t.TempDir()}
+	short := apitest.Must[string](t)(os.MkdirTemp("", "s")) // The path of a socket has at most 107 bytes.
+	t.Cleanup(func() { _ = os.RemoveAll(short) })
+	n.plugin.Daemon = MultusDaemon{SocketDir: short, PluginDirs: t.TempDir()}
 	fails := func(reason string) {
 		t.Helper()
 		if _, err := n.plugin.try(t.Context()); err == nil {
@@ -150,7 +153,13 @@ func TestThickMultusWaitsForItsDaemonAndForThePluginsOfTheDefaultNetwork(t *test
 		n.has(t)
 	}
 	fails("without shared mounts")
-	write(t, filepath.Join(n.plugin.Daemon.SocketDir, "multus.sock"), "")
+	socket := filepath.Join(n.plugin.Daemon.SocketDir, "multus.sock")
+	write(t, socket, "")
+	fails("does not listen")
+	if err := os.Remove(socket); err != nil {
+		t.Fatal(err)
+	}
+	defer apitest.Must[net.Listener](t)(net.Listen("unix", socket)).Close()
 	fails("does not find the plugin own of the default network. Add its directory to multus.multusCNI.daemon.pluginHostPaths")
 	n.plugin.Daemon.PluginDirs += "," + n.MeshBinDir
 	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
