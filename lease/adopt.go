@@ -16,7 +16,8 @@ func (e *Entry) Adoptable() bool {
 
 // Adopt pins a pod's addresses to the pod's name, so that the next pod with that name gets them. Call it when
 // a StatefulSet has become the owner of a pod that already has addresses. The addresses stay assigned to the
-// pod throughout, and no ADD waits for Adopt. Afterwards the caller writes the pod's SpiderEndpoint.
+// pod throughout, and no ADD waits for Adopt. Afterwards the caller writes the pod's SpiderEndpoint, in which
+// these addresses replace those of an earlier pod of the name.
 //
 // Adopt skips an address that is not leased to this node, or is pinned to someone else. The caller retries
 // after an error. If the pod ends before the retry, the next pod with that name or [Lessee.Tidy] finishes the

@@ -12,7 +12,8 @@ import (
 // The pods of a virtual machine have names of their own, and two of them use its address during a migration.
 // Only the later pod is protected by a lease and a journal. Labels and owner references do not prove which
 // other pods use the address, because a tenant can change them. So the pin records each pod before the pod's
-// ADD is answered.
+// ADD is answered. An agent of an earlier release drops that record when it writes the block. The collector then
+// keeps the pin for all pods with KubeVirt's label, until each agent has recorded its pods again.
 
 // Bearer is a pod that is recorded in a pin because it may use the pinned address, such as a virtual
 // machine's pod. The pod is in the namespace that the pin names.

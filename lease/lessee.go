@@ -17,7 +17,8 @@ import (
 // Lessee is one node's side of the protocol: it claims and yields leases and
 // assigns the leased addresses to the pods of its node. All methods may be called
 // from many goroutines. No lock is held during a request to the cluster or a write
-// to disk.
+// to disk. Calls for one identity run one at a time, and so do take-overs in one block.
+// [Lessee.Release] never waits for another call. Concurrent calls share block updates, claims and journal writes.
 //
 // The following methods get a pod its addresses, or wait for them. A call may return addresses that the pod
 // or its predecessor has already. The column "new" says whether the call may also assign another address.
@@ -84,7 +85,7 @@ type Config struct {
 	Node    Node
 	Cluster Cluster
 	Disk    Disk
-	// Now is the node's wall clock.
+	// Now is the node's wall clock. If it jumps backwards, addresses cool down for longer.
 	Now func() time.Time
 	// CoolDown is how long a released address stays unused before another pod may get it.
 	CoolDown time.Duration
@@ -323,7 +324,7 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 
 // Recall returns the addresses that the journal has for the request's pod and interface, and durably assigns
 // them to the request's sandbox. It never asks the cluster, so it works while the API server is unreachable
-// and before [Lessee.Start]. The request needs no pools.
+// and before [Lessee.Start], and also answers a pod that was deleted by force. The request needs no pools.
 //
 // Recall returns nil if the journal may not have exactly the addresses of the owner. Call
 // [Lessee.Acquire] then. The cases are:

@@ -5,7 +5,20 @@ package lease
 // are empty. Only this file knows that encoding.
 type Phase uint8
 
-// These are the phases of an entry. The package comment has their transitions.
+// These are the phases of an entry. Beside the transitions of the states in the package comment, they have these:
+//
+//	Retained, or free    -> Prepared             Prepare. A free address is placed ahead ([Entry].Ahead)
+//	Prepared             -> Answered             ADD
+//	Prepared             -> Retained             GiveUp; Unrequested instead if it was placed ahead
+//	Retained             -> Unrequested          Evict
+//	Unrequested          -> Cooling              Tidy withdraws the pin
+//	Placing              -> GivenUp              DEL
+//	GivenUp              -> Placing              the identity's next ADD
+//	GivenUp              -> Retained, Cooling    Tidy, after a minute
+//	Answered             -> AdoptionInterrupted  the last DEL while Adopt pins the address; then like GivenUp
+//	AdoptionInterrupted  -> Answered             the pod's next sandbox
+//	Answered             -> InConflict           SetAside
+//	SandboxUnknown       -> Retained, Cooling    the end of the pod
 const (
 	// PhaseFree is the phase of the zero Entry.
 	PhaseFree Phase = iota

@@ -289,7 +289,7 @@ func enteredStateLater(x, y *Entry) bool {
 }
 
 // confirmPin reads the block from the cluster, and reports whether addr is leased to this node and pinned for
-// the request's pod (fact 3 in the package comment). confirmPin first updates the pin if it is marked as
+// the request's pod (invariant 3 in the package comment). confirmPin first updates the pin if it is marked as
 // releasing, or still has to record the pod ([Pin.Bearers]).
 func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	b, err := l.readBlock(ctx, BlockOf(addr))

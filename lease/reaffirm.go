@@ -11,6 +11,9 @@ import (
 // and pins it again. It also updates the interface and the pods that a pin records. lives reports whether the
 // pod of an entry is still on this node.
 //
+// The collector may also remove the pin of an address that a pod has got while its endpoint lacked it. Journal and lease
+// then keep the address until Reaffirm pins it again, unless the pod ends or another pod asks for it first.
+//
 // Reaffirm makes no request for an address whose cached block is correct, and one attempt for any other
 // address. Only the removal of a pod's own pin is retried.
 func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed bool, err error) {

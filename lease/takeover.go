@@ -95,6 +95,9 @@ func (l *Lessee) needsTakeOver(b *Block, addr netip.Addr, id Identity) bool {
 // read. Before the update, takeOver asks the API server whether the pod is still here. So it cannot take the
 // address from the node of a successor pod. If that node took the lease before the lookup, the lookup shows
 // the successor. If it takes the lease after the lookup, the update conflicts.
+//
+// A successor on the lessee's node only reads the block, so a late update can take the lease from under it. The pin
+// still keeps the address from other pods, and the successor's next ADD takes the lease back ([Entry].Together).
 func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointAddress) error {
 	addr := a.Addr
 	if err := l.checkPodIsOnThisNode(ctx, r); err != nil {

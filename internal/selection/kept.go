@@ -213,7 +213,8 @@ func isInSubnet(pool *v2beta1.SpiderIPPool, addr netip.Addr) bool {
 	return err == nil && subnet.Contains(addr)
 }
 
-// isOnOtherInterface reports whether the pod has a network on some interface, but not on this one.
+// isOnOtherInterface reports whether the pod has a network on some interface, but not on this one. An ADD knows
+// the networks of other interfaces only by name, so that holds even if the network has moved to another link.
 func (h *Heir) isOnOtherInterface(n NetworkConfig) bool {
 	for _, name := range h.networkByInterface {
 		if name == n.Name && name != h.networkByInterface[h.in.Interface] {

@@ -120,7 +120,8 @@ func (b *goneNodePodAddresses) hasNoSandbox(pod *corev1.Pod) bool {
 }
 
 // requestPins keeps the addresses in the endpoint of a stateless pod from other pods. An agent that cannot read its
-// Node answers the pod's next sandbox with them. The agent of a newer Node can take them over for the pod.
+// Node answers the pod's next sandbox with them. The agent of a newer Node can take them over for the pod. If the
+// endpoint was never written, nothing keeps them.
 func (b *goneNodePodAddresses) requestPins(pod *corev1.Pod, e *lease.Endpoint) {
 	if e.Sticky {
 		return
@@ -197,7 +198,8 @@ func isConfirmedByReplacementNode(successor *corev1.Node, since metav1.Time) boo
 // first one, which the status has, or those of the annotation if it lists more.
 //
 // An address that is pinned to this single pod needs no lease, because the pin lasts while the pod has it. After a
-// restore of etcd, a newer Node of the same name may wait for that lease.
+// restore of etcd, a newer Node of the same name may wait for that lease. A pinned address in the endpoint stays leased
+// even if the pod lacks its network, because only a tenant's annotation says so.
 func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint) (interfaces int, unverified []netip.Addr) {
 	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}, Endpoints: []*holder.Endpoint{holder.EndpointFromRecord(*e)}}
 	names := map[string]bool{}

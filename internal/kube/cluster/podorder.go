@@ -12,7 +12,8 @@ import (
 // PodOrder is the place of a pod among the pods of its name or virtual machine: its creation time and a resourceVersion,
 // such as 2026-03-01T12:00:00Z/4711. The API server sets both, so no node's clock affects the order.
 // The time decides, because versions go back in a restore of etcd. The version orders the pods of one second, and a tenant
-// can raise it only for its own pods. The empty value is unknown.
+// can raise it only for its own pods. The empty value is unknown. The order is wrong if the API server's clock has jumped
+// backwards, or if a restore has brought an earlier pod back.
 type PodOrder string
 
 // OrderOfPod returns the place of a pod.
