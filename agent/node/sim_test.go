@@ -4,7 +4,6 @@ package node
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -36,17 +35,18 @@ import (
 // around them an API server, disks, clocks, Kubernetes' controllers, kubelets and runtimes that do what real ones may do
 // at their worst. One seed is one run, and with tools/fixed-runtime the same run each time.
 //
-//	make sim SEEDS=100000     seeds from 0, on all cores
-//	make sim SEEDS=9 FROM=70  seeds 70 to 78
-//	make sim SEED=4711        one seed, with its history
+//	make sim SEEDS=100000        seeds from 0, on all cores, in both modes
+//	make sim SEEDS=9 FROM=70     seeds 70 to 78
+//	make sim MODE=one SEED=4711  one seed in one mode, with its history
 //
-// Where to look: simrun_test.go is a run and how it moves, simact_test.go what may happen in it, simcheck_test.go what
-// must hold, and simexception_test.go when it need not. simscenario has the runs that are written down.
+// Where to look: simmode_test.go has the two modes, simrun_test.go a run and how it moves, simact_test.go what may happen
+// in it, simcheck_test.go what must hold, and simexception_test.go when it need not. simfault has the single faults, and
+// simeveryday the ordinary actions that may coincide with them. simscenario has the runs that are written down.
 //
 // simlink is the way to the API server, and simpolicy and simwebhook are its admission. simcontroller has the
 // controllers, simnode a node with its agent, and simwatch that agent's caches. simcluster, simset, simpod and simkubelet
 // are the other parts of Kubernetes. simhome and simrequested judge which address a pod has to get, and simhunger which
-// pod may wait.
+// pod may wait. simoutage judges which ADD needs no API server.
 //
 // Each seed plays some of the further features: simnetwork (lists of networks, NICs), simmachine and simclaim (virtual
 // machines, IPAMClaims), simrail (parts), simrack (placement), simname (EndpointSlices), simdeletion (pools and blocks),
@@ -89,7 +89,7 @@ func TestSeedIsTheSameRunEachTime(t *testing.T) {
 	if !isRuntimeFixed(t) {
 		t.Skip("this test is not linked by tools/fixed-runtime: make sim runs it")
 	}
-	for _, seed := range []uint64{2, 11, 26} {
+	for _, seed := range []uint64{2, 13, 26} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestSimulation$")
 		cmd.Env = append(os.Environ(), fmt.Sprint("SEED=", seed))
 		alone, err := cmd.Output()
@@ -170,13 +170,14 @@ func playAll(t *testing.T, seeds []uint64, print bool, tell func(simFigures)) {
 // playOne ends the test if the seed fails. With print, the history is printed as it happens, so that it precedes a panic.
 func playOne(t *testing.T, seed uint64, clients *simClients, print bool, tell func(simFigures)) {
 	var run *sim
+	mode := modeOf(t, seed)
 	defer func() {
 		if tell(simFigures{Seeds: 1, Seed: seed, Steps: run.steps, Faults: run.faults, log: run.log}); run.failed {
-			t.Logf("play it again with: make sim SEED=%d", seed)
+			t.Logf("play it again with: make sim MODE=%s SEED=%d", mode, seed)
 		}
 	}()
 	simulate(t, seed, clients, func(h *sim) {
-		run, h.prints = h, print
+		run, h.prints, h.mode = h, print, mode
 		h.play()
 	})
 }
@@ -230,11 +231,20 @@ func (h *sim) play() {
 	h.drawMoods()
 	h.foundPast()
 	h.inTurn(h.foundCluster, h.foundWorkloads, h.foundControllers)
-	for range simSteps {
+	if h.mode == modeOne {
+		h.playSingleFaults()
+	} else {
+		h.takeSteps(simSteps)
+		h.inTurn(h.quiet, h.giveUpAwaited, h.settle, h.checkUnhindered, h.checkAtRest)
+	}
+	h.inTurn(h.checkRenumbered, h.checkNodeLoss)
+	h.inTurn(h.finish, h.checkPoolStatus, h.agreeOnNames, h.checkPoolsAreReclaimed, h.checkAllReleasesAreLogged, h.checkHistories)
+}
+
+func (h *sim) takeSteps(n int) {
+	for range n {
 		h.inTurn(h.step, h.checkAssignmentLines)
 	}
-	h.inTurn(h.quiet, h.settle, h.checkUnhindered, h.checkAtRest, h.checkRenumbered, h.checkNodeLoss)
-	h.inTurn(h.finish, h.checkPoolStatus, h.agreeOnNames, h.checkPoolsAreReclaimed, h.checkAllReleasesAreLogged, h.checkHistories)
 }
 
 // inTurn plays the phases, each followed by the checks that always hold, until the run has failed.
@@ -282,11 +292,12 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 	if name := os.Getenv("FORBID"); name != "" && !slices.ContainsFunc(listExceptions(t), func(e simException) bool { return e.name() == name }) {
 		t.Fatalf("FORBID=%s is no exception of simexception_test.go", name)
 	}
+	modeOf(t, from) // A misspelt mode ends the test here, and not in each worker.
 	workers := uint64(runtime.NumCPU())
 	figures := make(chan simFigures)
 	result := make(chan error, 1)
 	go func() {
-		result <- playInProcesses(t.Context(), workers, from, from+n, figures)
+		result <- playInProcesses(t, workers, from, from+n, figures)
 		close(figures)
 	}()
 	total, began := simFigures{Faults: map[string]int{}, firstSeeds: map[string]uint64{}}, time.Now()
@@ -305,7 +316,7 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 }
 
 // playInProcesses gives the next seeds to whichever core is free, because a seed's number affects how long it takes.
-func playInProcesses(ctx context.Context, workers, from, end uint64, figures chan<- simFigures) error {
+func playInProcesses(t *testing.T, workers, from, end uint64, figures chan<- simFigures) error {
 	var group errgroup.Group
 	group.SetLimit(int(workers))
 	failures := make(chan error, simFailures+workers)
@@ -313,7 +324,7 @@ func playInProcesses(ctx context.Context, workers, from, end uint64, figures cha
 	for first := from; first < end; first += share {
 		group.Go(func() error {
 			for next, end := first, min(first+share, end); next < end && len(failures) < simFailures; {
-				played, err := simStretch(ctx, next, end, figures)
+				played, err := simStretch(t, next, end, figures)
 				if err != nil {
 					failures <- err
 				}
@@ -330,8 +341,8 @@ func playInProcesses(ctx context.Context, workers, from, end uint64, figures cha
 }
 
 // simStretch plays some seeds in a process, until one fails, and returns how many.
-func simStretch(ctx context.Context, first, end uint64, figures chan<- simFigures) (played uint64, err error) {
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v", "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
+func simStretch(t *testing.T, first, end uint64, figures chan<- simFigures) (played uint64, err error) {
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v", "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d:%d", simShareVariable, first, end))
 	if unix.Access(simMemoryDirectory, unix.W_OK) == nil {
 		cmd.Env = append(cmd.Env, "TMPDIR="+simMemoryDirectory)
@@ -360,7 +371,7 @@ func simStretch(ctx context.Context, first, end uint64, figures chan<- simFigure
 		if err != nil { // io.EOF when the process has ended
 			const exitOfPanic = 2
 			if err = cmd.Wait(); cmd.ProcessState.ExitCode() == exitOfPanic {
-				return played + 1, fmt.Errorf("a panic has ended a run: play it again with: make sim SEED=%d", first+played)
+				return played + 1, fmt.Errorf("a panic has ended a run: play it again with: make sim MODE=%s SEED=%d", modeOf(t, first+played), first+played)
 			}
 			return played, err
 		}
@@ -372,18 +383,25 @@ func (f *simFigures) table(took time.Duration, workers uint64, exceptions []simE
 	var s strings.Builder
 	fmt.Fprintf(&s, "%d seeds, %d steps, %.0f steps per second on %d cores\n",
 		f.Seeds, f.Steps, float64(f.Steps)/took.Seconds(), workers)
-	for _, kind := range slices.Sorted(maps.Keys(f.Faults)) {
-		if !strings.HasPrefix(kind, simAllowed) {
+	kinds := slices.Sorted(maps.Keys(f.Faults))
+	for _, kind := range kinds {
+		if !strings.HasPrefix(kind, simAllowed) && !strings.HasPrefix(kind, simCounted) {
 			fmt.Fprintf(&s, "  %-42s %d\n", kind, f.Faults[kind])
 		}
 	}
-	fmt.Fprintln(&s, "Each exception, how many seeds needed it, the first of them, and its words in docs/production.md or lease/doc.go:")
+	fmt.Fprintln(&s, "Findings of the second level in the mode any, how many seeds had each, and the first of them:")
+	for _, kind := range kinds {
+		if finding, ok := strings.CutPrefix(kind, simCounted); ok {
+			fmt.Fprintf(&s, "  %5d %10d  %s\n", f.Faults[kind], f.firstSeeds[kind], finding)
+		}
+	}
+	fmt.Fprintln(&s, "Each allowance, how many seeds needed it, the first of them, and its class:")
 	for _, e := range exceptions {
 		kind, first := simAllowed+e.name(), "-"
 		if seed, ok := f.firstSeeds[kind]; ok {
 			first = fmt.Sprint(seed)
 		}
-		fmt.Fprintf(&s, "  %-34s %5d %10s  %s\n", e.name(), f.Faults[kind], first, e.words())
+		fmt.Fprintf(&s, "  %-34s %5d %10s  %s\n", e.name(), f.Faults[kind], first, e.class())
 	}
 	return s.String()
 }

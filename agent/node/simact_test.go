@@ -15,10 +15,12 @@ import (
 type simAction struct {
 	name   string
 	weight int
-	// fault actions do not happen in runs without faults, needed ones happen
+	// fault actions happen at random only in the mode any. needed ones happen
 	// in every run, and featured ones in every run that plays their feature.
 	fault, needed, featured bool
 	do                      func()
+	// prepare brings about the situation in which the action matters. It is called in the mode one, at rest. It may be nil.
+	prepare func()
 }
 
 // node returns a random node.
@@ -61,6 +63,7 @@ func (h *sim) actions() []simAction {
 		{name: "CNI GC", weight: 4, do: func() { h.validate(h.node()) }},
 
 		{name: "boot", weight: 60, needed: true, do: func() { h.bootSome() }},
+		{name: "next agent", weight: 20, needed: true, do: h.upgradeNextAgent},
 		{name: "hear", weight: 200, needed: true, do: func() { h.hear(h.node()) }},
 		{name: "relist", weight: 5, fault: true, do: func() { h.relist(h.node()) }},
 		{name: "heartbeat", weight: 25, needed: true, do: func() { h.beat(h.node()) }},
@@ -78,23 +81,15 @@ func (h *sim) actions() []simAction {
 		{name: "journal lost", weight: 3, fault: true, do: func() { h.loseJournal(h.node()) }},
 
 		{name: "cut", weight: 4, fault: true, do: func() { h.cutOff(h.node()) }},
-		{name: "API server away", weight: 2, fault: true, do: func() {
-			if h.outdated() || h.isRecovering() {
-				return
-			}
-			h.logf("the API server is away")
-			h.count("API server away")
-			h.away.Store(true)
-			h.disconnectControllers()
-		}},
-		{name: "power", weight: 3, fault: true, do: func() { h.powerOff(h.node()) }},
-		{name: "taint", weight: 20, fault: true, do: func() { h.taint(h.node()) }},
+		{name: "API server away", weight: 2, fault: true, do: h.loseAPIServer},
+		{name: "power", weight: 3, do: func() { h.powerOff(h.node()) }},
+		{name: "taint", weight: 20, do: func() { h.taint(h.node()) }},
 		{name: "Node deleted", weight: 3, fault: true, do: func() { h.deleteNode(h.node()) }},
 		{name: "renewal", weight: 10, needed: true, do: h.hearOfRenewal},
 		{name: "API server set back", weight: 10, fault: true, do: h.restoreEtcd},
 		{name: "orphan", weight: 20, needed: true, do: func() { h.endOrphan() }},
 		{name: "mend", weight: 100, needed: true, do: h.mend},
-		{name: "pool edited", weight: 3, fault: true, do: h.editPool},
+		{name: "pool edited", weight: 3, do: h.editPool},
 
 		{name: "pod from before ends", weight: 3, do: h.strangerEnds},
 		{name: "controller crash", weight: 2, fault: true, do: func() { h.crashController(h.someController()) }},
@@ -221,6 +216,16 @@ func (h *sim) outdated() bool {
 	})
 }
 
+func (h *sim) loseAPIServer() {
+	if h.outdated() || h.isRecovering() {
+		return
+	}
+	h.logf("the API server is away")
+	h.count("API server away")
+	h.away.Store(true)
+	h.disconnectControllers()
+}
+
 // cutOff cuts a node off from the API server.
 func (h *sim) cutOff(n *simNode) {
 	if h.outdated() || h.isRecovering() {
@@ -310,6 +315,7 @@ func (h *sim) loseJournal(n *simNode) {
 	}
 	h.logf("node %s loses its journal", n.name)
 	h.count("journal lost")
+	h.touched.journals[n] = true
 	h.crash(n)
 	n.disk.Replace()
 	n.diskOf = ""
@@ -331,7 +337,7 @@ func (h *sim) powerOff(n *simNode) {
 	}
 	h.vanishAt(n)
 	h.emptyNetns(n)
-	if h.random.IntN(3) == 0 {
+	if h.mode != modeOne && h.random.IntN(3) == 0 {
 		h.replaceDisk(n)
 	}
 }
@@ -339,6 +345,7 @@ func (h *sim) powerOff(n *simNode) {
 func (h *sim) replaceDisk(n *simNode) {
 	h.logf("the disk of node %s is replaced", n.name)
 	h.count("disk replaced")
+	h.touched.journals[n] = true
 	n.disk.Replace()
 	n.diskOf = ""
 	for _, p := range h.pods {
@@ -384,6 +391,7 @@ func (h *sim) deleteNode(n *simNode) {
 	}
 	h.logf("Node %s is deleted", n.name)
 	h.count("Node deleted")
+	h.touched.journals[n] = true
 	h.api.Remove("nodes", n.name)
 	h.losePods(n)
 	if !n.off && h.random.IntN(2) == 0 {

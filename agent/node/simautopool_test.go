@@ -53,7 +53,7 @@ func (h *sim) checkApplication(p *simPod, s *simSandbox, addr netip.Addr) {
 	owner, isAutomatic := h.ownerOfEarlierPool(detail.Pool)
 	if !isAutomatic {
 		if p.deployment != nil && !p.hostile() && detail.Pool != "" {
-			h.fail("%s names the subnet, and got %s of pool %s", p.name, addr, detail.Pool)
+			h.failOrCount("%s names the subnet, and got %s of pool %s", p.name, addr, detail.Pool)
 		}
 		return
 	}
@@ -143,7 +143,7 @@ func (h *sim) checkNothingInUseIsDropped(was, is *v2beta1.SpiderIPPool) {
 			at, ok := h.subnets.answeredAt[simUse{p.sandbox, was.Name, addr}]
 			if ok && dropped.Contains(addr) && !h.allows(assignedWhileDropped, at >= h.subnets.plannedAt[was]) &&
 				!h.allows(droppedWithoutItsLease, h.wasUnleasedSince(addr, at)) {
-				h.fail("pool %s has dropped %s, which %s uses", was.Name, addr, p.name)
+				h.failOrCount("pool %s has dropped %s, which %s uses", was.Name, addr, p.name)
 			}
 		}
 	}
@@ -176,7 +176,7 @@ func (h *sim) checkSubnetIsSettled() {
 	for _, pool := range h.automaticPools() {
 		has, owner := addressesOfPool(pool), ownerOf(pool)
 		if twice := has.Within(seen).Without(taken); len(twice) > 0 {
-			h.fail("%v are in pool %s and in another one", twice, pool.Name)
+			h.failOrCount("%v are in pool %s and in another one", twice, pool.Name)
 		}
 		poolsOf[owner.Namespace]++
 		poolsOf[owner.Kind]++
@@ -246,7 +246,7 @@ func (h *sim) isHeldDown(addr netip.Addr) bool {
 func (h *sim) checkRestoredInSubnet(p *simPod, earlier netip.Addr) {
 	for _, pool := range h.automaticPools() {
 		if pod := h.objectOf(p); pod != nil && application.ServesPod(pool, pod) && pool.Spec.Has(earlier) && h.awaited[earlier] != "" {
-			h.fail("%s has not got its earlier address %s of pool %s", p.name, earlier, pool.Name)
+			h.failOrCount("%s has not got its earlier address %s of pool %s", p.name, earlier, pool.Name)
 		}
 	}
 }

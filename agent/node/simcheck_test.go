@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
@@ -118,8 +117,8 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	h.checkChoice(p, ifname, got)
 	h.checkFilledClaim(p, ifname, addrs)
 	h.checkRestored(p, ifname, addrs)
-	if len(addrs) != p.families(ifname) && !p.hostile() {
-		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
+	if len(addrs) != p.families(ifname) && !p.hostile() && !h.allows(keptAddressesOnly, p.misspelt && h.countHomes(p, ifname) < p.families(ifname)) {
+		h.failOrCount("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
 	if dranet.IsDRAInterfaceName(ifname) {
 		h.count("card prepared")
@@ -146,6 +145,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		h.checkClaimed(p, addr)
 		h.checkNodesAddress(p, addr)
 		h.checkApplication(p, s, addr)
+		p.answeredWith = append(p.answeredWith, addr)
 	}
 	h.check()
 }
@@ -184,7 +184,7 @@ func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 // pinned for the pod by then, the collector puts right.
 func (h *sim) mayLose(p *simPod) bool {
 	uid, deleted := h.untold[p.identity()]
-	return h.allows(endpointDeleted, deleted && (uid != p.uid || p.machine != nil || h.lostRecords() > 0))
+	return h.allows(endpointDeleted, deleted && (uid != p.uid || p.machine != nil)) || h.allows(endpointAndJournalLost, deleted && h.lostRecords() > 0)
 }
 
 // noteRewrittenEndpoints ends the exception for a deleted endpoint when it has all addresses of its pod again, and no
@@ -194,7 +194,7 @@ func (h *sim) noteRewrittenEndpoints() {
 		p := h.every[uid]
 		e, _ := h.storedEndpoint(p.namespace, p.identity())
 		isWhole := e.PodUID == uid && p.sandbox.whole(p) && isExactly(&e, p) && len(h.pinsOf(p.namespace, p.identity())) == len(e.Addresses)
-		return isWhole && h.moods["API server set back"] == 0 // A restore may bring the deletion back.
+		return isWhole && h.moods["API server set back"] == 0 // In the mode any, a restore may bring the deletion back.
 	})
 }
 
@@ -229,6 +229,7 @@ func (h *sim) check() {
 	}
 	h.checked = now
 	h.forgetHomes()
+	h.noteEditedPools()
 	blocks := h.blocksByPrefix()
 	h.settleAdopted(blocks)
 	h.settleHomes()
@@ -257,7 +258,6 @@ func (h *sim) check() {
 		}
 	}
 	h.checkLeft(holders)
-	h.checkSlices(holders)
 	h.checkStrangers(holders, blocks)
 }
 
@@ -278,47 +278,24 @@ func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	at, _ := b.LesseeOf(addr)
 	pin, _ := b.PinAt(addr)
 	isPinnedLater := p.adopted || h.lastAnswers[addr] == simAnswered{p, true}
-	mayLackLease := h.setBacks > 0 || p.sandbox.nodeUID != p.node.uid(h)
+	mayLackLease := p.sawRestore || p.sandbox.nodeUID != p.node.uid(h)
 	switch {
 	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
 		return true
 	case h.allows(pinnedUntilLeased, mayLackLease && at.UID != p.sandbox.nodeUID && pin.Holder().Kind == lease.HolderPod && pin.Holder().Key() == p.key()):
 		return true
+	case p.sticky() && !isPinnedLater && h.mayLose(p):
+		return true
+	case p.sticky() && !isPinnedLater && h.isRecovering():
+		return false
 	case p.sticky() && !isPinnedLater:
-		return h.mayLose(p)
+		h.failOrCount("%s uses %s, which is not pinned to it", p.name, addr)
+		return at.Name == p.node.name
 	case at.Name == p.node.name:
 		return true
 	}
 	isTenants := pin.Holder().OutlivesPod() && pin.Identity.Namespace == simTenant
-	return p.hostile() && (isTenants || h.allows(doubledInARestore, h.setBacks > 0 && p.doubled[addr]))
-}
-
-// warm reports whether a stateless pod's ADD has all it needs at hand: a free
-// address of the first pool that is named for each family.
-func (h *sim) warm(p *simPod, a *simAgent, q *cni.AddRequest) bool {
-	if p.sticky() || p.hostile() || p.networks[q.Interface] != simNet() || h.plays.tenant || len(p.static) > 0 || h.rate > 0 || !a.started || a.lessee.Ready() != nil {
-		return false
-	}
-	if pod, seen := a.pods.store.get(p.key()); !seen || string(pod.UID) != p.uid {
-		return false
-	}
-	busy := slices.ContainsFunc(h.ops, func(op *simOp) bool { return op.process == a.process })
-	free := func(pools []string) bool {
-		return len(pools) == 0 || slices.ContainsFunc(a.lessee.Free(), func(addr netip.Addr) bool {
-			return netipx.MustParseIPRange(usual(pools[0])).Contains(addr)
-		})
-	}
-	return free(q.DefaultIPv4Pools) && free(q.DefaultIPv6Pools) && !busy
-}
-
-// checkCost holds an ADD against the table of costs, in runs without faults.
-func (h *sim) checkCost(p *simPod, op *simOp, warm bool) {
-	if op == nil || h.rate > 0 || !warm || p.adopted || h.fromBackup[p.uid] {
-		return
-	}
-	if requests := op.cost.Load(); requests > 0 {
-		h.fail("ADD of the stateless pod %s waited for %d requests on a warm node", p.name, requests)
-	}
+	return p.hostile() && (isTenants || h.allows(doubledInARestore, p.sawRestore && p.doubled[addr]))
 }
 
 // agree fails unless blocks, pins, endpoints and journals say of each pod what
@@ -343,18 +320,18 @@ func (h *sim) agree() {
 		}
 		e := endpoints[p.identity()]
 		if e.PodUID != p.uid || e.Node != p.node.name ||
-			e.Sticky != p.sticky() && !h.allows(adoptedAfterSnapshot, p.restored && e.Sticky && h.setBacks > 0) {
-			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
+			e.Sticky != p.sticky() && !h.allows(adoptedAfterSnapshot, p.restored && e.Sticky && p.sawRestore) {
+			h.failOrCount("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
 		h.checkOwner(p, &e)
 		for ifname, addrs := range p.sandbox.addrs {
 			for _, addr := range addrs {
 				holders[addr] = p
 				if !slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
-					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
+					h.failOrCount("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
 				}
 				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) && !h.mayLose(p) {
-					h.fail("%s uses %s, which has not got its pin", name, addr)
+					h.failOrCount("%s uses %s, which has not got its pin", name, addr)
 				}
 			}
 		}
@@ -385,7 +362,7 @@ func (h *sim) agree() {
 			}
 			h.checkNeeded(pin)
 			named := e.Has(pin.Addr)
-			if !named && h.allows(pinnedUntilPodEnds, h.untoldAndUnknown(pin)) {
+			if !named && h.allows(endpointAndJournalLost, h.untoldAndUnknown(pin)) {
 				continue
 			}
 			if pods := h.podsNamed(pin.Identity.Pod); len(pods) > 0 && (!h.wanted(pin.Identity.Pod) || !pods[0].sandbox.whole(pods[0]) || len(pods) > 1) {
@@ -395,8 +372,10 @@ func (h *sim) agree() {
 				continue // No lessee is left to write the endpoint again, so the pin goes with the lease.
 			}
 			wanted := h.wanted(pin.Identity.Pod) || h.retains(pin.Identity.Pod)
-			if !named || !wanted {
-				h.fail("%s is pinned to %s, whose endpoint names %v, wanted %t", pin.Addr, pin.Identity, describe(e.Addresses), wanted)
+			if !wanted {
+				h.fail("%s is pinned to %s, which is not wanted", pin.Addr, pin.Identity)
+			} else if !named {
+				h.failOrCount("%s is pinned to %s, whose endpoint names %v", pin.Addr, pin.Identity, describe(e.Addresses))
 			}
 		}
 	}
@@ -433,9 +412,9 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 	if !p.sandbox.whole(p) || p.leaving || h.mayLackNetworks(p) || p.uses(pin.Addr) || !h.wanted(p.identity()) {
 		return
 	}
-	lostStatus := h.setBacks > 0 && len(cluster.NetworkStatus(h.objectOf(p))) == 0 && len(p.networks.annotations("")) > 0
+	lostStatus := p.sawRestore && len(cluster.NetworkStatus(h.objectOf(p))) == 0 && len(p.networks.annotations("")) > 0
 	if !h.allows(releasedLateAfterRestore, lostStatus) && !h.mayLose(p) {
-		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
+		h.failOrCount("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
 	}
 }
 
@@ -476,8 +455,10 @@ func (h *sim) quiet() {
 	h.calm = true
 	h.recover()
 	h.api.FallBehind(0)
+	h.trouble, h.upgrades, h.misspelt, h.uninjected = "", nil, "", ""
 	h.putPool("four", "10.0.0.0/16", usual("four"))
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
+	h.putPool("six", "fd00::/64", usual("six"))
 	for broken := true; broken; {
 		before := len(h.log)
 		h.mend()
@@ -493,7 +474,7 @@ func (h *sim) quiet() {
 	h.drain()
 	h.recover() // A process that was away may have announced the restore again.
 	h.keepOneController()
-	h.giveUpAwaited()
+	h.correctAnnotations()
 	h.mendPool()
 	h.oneController.Store(true)
 	for _, m := range h.machines {

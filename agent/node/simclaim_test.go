@@ -81,7 +81,7 @@ func (h *sim) checkFilledClaim(p *simPod, ifname string, got []netip.Addr) {
 		return
 	}
 	if claim := h.claim(p.machine); claim != nil && slices.Contains(claim.Status.Addresses(), p.filled) && !slices.Contains(got, p.filled) {
-		h.fail("%s got %v, and its IPAMClaim names %s", p.name, got, p.filled)
+		h.failOrCount("%s got %v, and its IPAMClaim names %s", p.name, got, p.filled)
 	}
 }
 
@@ -166,7 +166,7 @@ func (h *sim) isObsolete(c simClaim) bool {
 // checkClaimed fails if a pod gets the address of another machine's claim. After a refused update, an ADD
 // removes the claim's pin before it sets the machine's. If a fault ends it there, only the controller sets the pin again.
 func (h *sim) checkClaimed(p *simPod, addr netip.Addr) {
-	if c, ok := h.claimed[addr]; ok && c.machine != p.machine && !h.isObsolete(c) && !h.allows(claimBrieflyUnpinned, h.rate > 0) {
-		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, c.machine.claim)
+	if c, ok := h.claimed[addr]; ok && c.machine != p.machine && !h.isObsolete(c) && !h.allows(claimBrieflyUnpinned, h.touched.failedAdds[c.machine.name]) {
+		h.failOrCount("%s got %s, which IPAMClaim %s has", p.name, addr, c.machine.claim)
 	}
 }

@@ -94,10 +94,31 @@ func (h *sim) isSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	return survey.New(h.observe, h.config.Identities()).IsSurveyed(pool)
 }
 
-// editPool changes a pool: what its addresses are, whether it gives any out,
+// editIPv6Pool changes the addresses of the IPv6 pool or its nodes, disables it, or deletes it.
+func (h *sim) editIPv6Pool() {
+	h.logf("pool six is edited")
+	h.count("IPv6 pool edited")
+	spec := v2beta1.IPPoolSpec{Subnet: "fd00::/64", IPs: []string{usual("six")}}
+	switch h.random.IntN(6) {
+	case 0:
+		h.api.Remove("spiderippools", "six")
+		return
+	case 1:
+		spec.Disable = true
+	case 2:
+		spec.NodeName = []string{"a", oneOf(h, "b", "c")}
+	case 3:
+		spec.IPs = []string{"fd00::d-fd00::f"}
+	case 4:
+		spec.IPs = []string{"fd00::12-fd00::19"}
+	}
+	h.putSpec("six", spec)
+}
+
+// editPool changes an IPv4 pool: what its addresses are, whether it gives any out,
 // whether it is there.
 func (h *sim) editPool() {
-	name := []string{"four", "overlapping"}[h.random.IntN(2)]
+	name := oneOf(h, "four", "overlapping")
 	pool := memapi.Get[*v2beta1.SpiderIPPool](h.api, "spiderippools", name)
 	if h.faults["StatefulSet pod taken over"] > 0 && pool != nil && !h.isSurveyed(pool) {
 		return // the change of the IPAM is not over

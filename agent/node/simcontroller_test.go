@@ -179,6 +179,23 @@ func (h *sim) moveControllers() {
 	}
 }
 
+// noteLeader notes since when one controller has led without a hindrance.
+func (h *sim) noteLeader() {
+	var leaders []*simProcess
+	for _, c := range h.controllers {
+		if p := c.process; p != nil && p.leads.Load() && !p.dead.Load() {
+			leaders = append(leaders, p)
+		}
+	}
+	isHindered := h.away.Load() || h.heldWatch != "" || h.suffers(troubleRequests) && !h.calm || h.isRecovering()
+	switch {
+	case isHindered || len(leaders) != 1 || leaders[0].paused:
+		h.leader = nil
+	case h.leader != leaders[0]:
+		h.leader, h.ledSince = leaders[0], time.Now()
+	}
+}
+
 // flow lets time pass in which the controllers' calls meet no delay.
 func (h *sim) flow(d time.Duration) {
 	if d == 0 {
@@ -186,6 +203,7 @@ func (h *sim) flow(d time.Duration) {
 	}
 	defer collectGarbageAtRest()
 	h.vanishWithin(d)
+	defer h.checkSlicesCatchUp(d)()
 	h.whileFlowing(func() {
 		for _, g := range h.ready(true) {
 			h.open(g, simVerdict{})

@@ -56,7 +56,7 @@ func (h *sim) deletePool() {
 	default:
 		h.logf("the deletion of pool storage is taken back")
 		h.count("deletion taken back")
-		h.undone, h.undoneInTerm = true, h.faults[simTermEnded]
+		h.undone, h.undoneInTerm, h.undoneAfterMisses = true, h.faults[simTermEnded], h.faults[simWebhookMissed]
 		metav1.SetMetaDataAnnotation(&pool.ObjectMeta, admission.AnnotationKeepPool, "true")
 	}
 	h.apply("spiderippools", pool)
@@ -84,9 +84,9 @@ func (h *sim) mendPool() {
 	switch pool := h.pool("storage"); {
 	case !h.undone:
 	case pool == nil && h.allows(poolLostWithItsController, h.faults[simTermEnded] > h.undoneInTerm):
-	case pool == nil && h.allows(poolRefusedAfterTrial, hadRival && h.rate > 0):
+	case pool == nil && h.allows(poolRefusedAfterTrial, hadRival && h.faults[simWebhookMissed] > h.undoneAfterMisses):
 	case pool == nil || pool.DeletionTimestamp != nil:
-		h.fail("the deletion of pool storage was not taken back")
+		h.failOrCount("the deletion of pool storage was not taken back")
 	}
 	h.undone = false
 	h.putSpec("storage", simStoragePool())
@@ -142,12 +142,12 @@ func (h *sim) isUsedElsewhere(block netip.Prefix, n *simNode) bool {
 	})
 }
 
-// checkServed fails if an identity is refused its home because the pool is being deleted, in a run without faults.
+// checkServed fails if an identity is refused its home because the pool is being deleted.
 func (h *sim) checkServed(p *simPod, ifname string, err error) {
 	home, ok := h.home[simPlace{p.identity(), ifname, true}]
 	ok = ok && home.network == p.networks[ifname] && home.unrecorded == "" && h.orphaned[home.addr] == ""
-	if ok && h.rate == 0 && p.sticky() && !p.leaving && strings.Contains(err.Error(), "pool storage is being deleted") && !h.mayLose(p) {
-		h.fail("%s of %s is refused its home %s: %v", ifname, p.name, home.addr, err)
+	if ok && p.sticky() && !p.leaving && strings.Contains(err.Error(), "pool storage is being deleted") && !h.mayLose(p) {
+		h.failOrCount("%s of %s is refused its home %s: %v", ifname, p.name, home.addr, err)
 	}
 }
 

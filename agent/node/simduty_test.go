@@ -60,12 +60,12 @@ func (h *sim) checkDuties() {
 	for _, network := range memapi.All[*v2beta1.SpiderMultusConfig](h.api, "spidermultusconfigs") {
 		d := memapi.Get[*nadv1.NetworkAttachmentDefinition](h.api, "network-attachment-definitions", memapi.KeyOf(network))
 		if d == nil || strings.Contains(d.Spec.Config, "ipvlan") != strings.Contains(simJSON(network.Spec), "ipvlan") {
-			h.fail("network %s is not rendered", network.Name)
+			h.failOrCount("network %s is not rendered", network.Name)
 		}
 	}
 	for _, c := range memapi.All[*v2beta1.SpiderCoordinator](h.api, "spidercoordinators") {
 		if want := memapi.Get[*networkingv1.ServiceCIDR](h.api, "servicecidrs", "kubernetes"); want != nil && !slices.Equal(c.Status.ServiceCIDR, want.Spec.CIDRs) {
-			h.fail("the SpiderCoordinator has the status %+v, and the Services have %v", c.Status, want.Spec.CIDRs)
+			h.failOrCount("the SpiderCoordinator has the status %+v, and the Services have %v", c.Status, want.Spec.CIDRs)
 		}
 	}
 	if node := memapi.Get[*corev1.Node](h.api, "nodes", simNewNode); node != nil && memapi.Get[*corev1.Pod](h.api, "pods", "kube-system/agent") != nil {
@@ -75,7 +75,7 @@ func (h *sim) checkDuties() {
 	}
 	for _, e := range memapi.All[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
 		if len(e.OwnerReferences) == 0 && len(e.Status.Current.IPs) > 0 && e.Spec == nil {
-			h.fail("a backup would lack the addresses of endpoint %s", e.Name)
+			h.failOrCount("a backup would lack the addresses of endpoint %s", e.Name)
 		}
 	}
 	h.checkPoolStatus()
@@ -95,19 +95,19 @@ func (h *sim) checkPoolStatus() {
 		}
 		for addr, to := range allocations {
 			if listed[addr] = true; isFree(addr) {
-				h.fail("the status of pool %s lists %s for %s", pool.Name, addr, to.Pod)
+				h.failOrCount("the status of pool %s lists %s for %s", pool.Name, addr, to.Pod)
 			}
 		}
 		for _, r := range renumber.RequestsIn(pool) {
 			if h.pinAt(r.Address).Identity.Pod != r.Name {
-				h.fail("pool %s still has the request to replace %s", pool.Name, r.Address)
+				h.failOrCount("pool %s still has the request to replace %s", pool.Name, r.Address)
 			}
 		}
 	}
 	for _, p := range h.running() {
 		for _, addr := range p.addresses() {
 			if !listed[addr] && h.isInPool(addr) && !p.hostile() && h.isSettled(p) && !h.mayLose(p) {
-				h.fail("no pool lists %s of %s", addr, p.name)
+				h.failOrCount("no pool lists %s of %s", addr, p.name)
 			}
 		}
 	}

@@ -158,7 +158,7 @@ func (h *sim) checkAwaited(blocks map[netip.Prefix]lease.Block) {
 			case pin.Identity.Same(want.Holder.Identity()) && !leased && !pin.Releasing:
 				h.awaited[want.Addr] = e.Version
 			case !pin.Identity.Same(want.Holder.Identity()) && was[want.Addr] == e.Version && !h.isOfANode(want.Addr):
-				h.fail("%s is no longer kept for %s", want.Addr, e.Pod)
+				h.failOrCount("%s is no longer kept for %s", want.Addr, e.Pod)
 			}
 		}
 	}

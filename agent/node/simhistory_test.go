@@ -100,7 +100,7 @@ func (h *sim) readAssignmentLines(n *simNode) {
 		case line.event == assignment.Released && before == line.Record:
 			delete(s.open, line.Address)
 		default:
-			h.fail("%s logs %s %+v, and its open assignment is %+v", n.name, line.event, line.Record, before)
+			h.failOrCount("%s logs %s %+v, and its open assignment is %+v", n.name, line.event, line.Record, before)
 		}
 	}
 	s.unread = nil
@@ -112,7 +112,7 @@ func (h *sim) checkAnswerIsLogged(p *simPod, ifname string, got *cni.AddResult) 
 	for _, a := range got.Addresses {
 		r := p.node.assignments.open[a.Prefix.Addr()]
 		if isOwn := r.PodUID == p.uid && r.Namespace == p.namespace && r.Pod == p.name && r.Interface == ifname; !isOwn && !h.hasOvertaken(r.PodUID, p) {
-			h.fail("%s of %s was answered with %s, and the log says %+v", ifname, p.name, a.Prefix, r)
+			h.failOrCount("%s of %s was answered with %s, and the log says %+v", ifname, p.name, a.Prefix, r)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (h *sim) checkAssignmentLines() {
 			for _, e := range n.agent.lessee.OfPod(p.uid) {
 				hasIt := p.uses(e.Addr) && e.Answered() && e.Container == p.sandbox.container
 				if r := n.assignments.open[e.Addr]; hasIt && r.PodUID != p.uid {
-					h.fail("%s has %s, and the log says %+v", p.name, e.Addr, r)
+					h.failOrCount("%s has %s, and the log says %+v", p.name, e.Addr, r)
 				}
 			}
 		}
@@ -144,7 +144,7 @@ func (h *sim) checkAllReleasesAreLogged() {
 	for _, n := range h.nodes {
 		h.readAssignmentLines(n)
 		for _, r := range n.assignments.open {
-			h.fail("%s has not logged the release of %+v", n.name, r)
+			h.failOrCount("%s has not logged the release of %+v", n.name, r)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
@@ -43,6 +44,16 @@ func ofIdentity(identity string) func(simPlace, simHome) bool {
 
 func (h *sim) forgetHome(identity string) { h.dropHomes(ofIdentity(identity)) }
 
+// countHomes returns how many homes an interface of a pod has.
+func (h *sim) countHomes(p *simPod, ifname string) (n int) {
+	for at := range h.home {
+		if at.identity == p.identity() && at.ifname == ifname {
+			n++
+		}
+	}
+	return n
+}
+
 // forgetHomes drops the homes of identities that are neither wanted nor retained any more.
 func (h *sim) forgetHomes() {
 	h.dropHomes(func(at simPlace, _ simHome) bool {
@@ -71,10 +82,10 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 		return
 	}
 	if ok && home.addr != addr && !h.mayMove(p, home, addr) {
-		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
+		h.failOrCount("%v was at home at %s and got %s", at, home.addr, addr)
 	}
 	if ok && home.addr != addr && h.isReplacedOnOtherInterface(p, ifname, addr) {
-		h.fail("%v got %s, which another interface has to give up", at, addr)
+		h.failOrCount("%v got %s, which another interface has to give up", at, addr)
 	}
 	if home.addr == addr && h.retained[p.name] {
 		h.count("retained address used again")
@@ -149,7 +160,7 @@ func (h *sim) checkKept(blocks map[netip.Prefix]lease.Block) {
 		}
 	}
 	if len(lost) > 0 {
-		h.fail("%s has lost its pin while a pod runs without the networks of its template", slices.MinFunc(lost, netip.Addr.Compare))
+		h.failOrCount("%s has lost its pin while a pod runs without the networks of its template", slices.MinFunc(lost, netip.Addr.Compare))
 	}
 }
 
@@ -300,4 +311,13 @@ func isExactly(e *lease.Endpoint, p *simPod) bool {
 	return n == len(e.Addresses) && !slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool {
 		return !slices.Contains(p.sandbox.addrs[a.Interface], a.Addr)
 	})
+}
+
+// forgetFormerNetworks ends the allowances for an identity's changes of networks. Only the addresses of its pod are left.
+func (h *sim) forgetFormerNetworks(p *simPod) {
+	h.rehomed[p.identity()] = false
+	maps.DeleteFunc(h.visited, func(key string, _ bool) bool { return strings.HasPrefix(key, p.identity()+" ") })
+	for _, n := range p.networks {
+		h.visited[p.identity()+" "+n.name] = true
+	}
 }

@@ -61,7 +61,7 @@ func (h *sim) wantedBy(p *simPod, ifname string) (netip.Addr, bool) {
 // addressesOf returns the addresses that pools have for a node.
 func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 	for _, name := range pools {
-		if !h.isOpenToNode(name, n) {
+		if !isUsable(h.pool(name)) || !h.isOpenToNode(name, n) {
 			continue
 		}
 		spec, err := h.pool(name).Spec.OnNode(n.labels())

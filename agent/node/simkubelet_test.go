@@ -86,7 +86,7 @@ func (h *sim) nextInterface(p *simPod) {
 	}
 	s, ifname := p.sandbox, p.interfaces[len(p.sandbox.addrs)]
 	q, begun := withNetns(a, h.request(p, s.container, ifname)), h.steps
-	free := h.warm(p, a, q)
+	isWarm := h.isWarm(p, a, q)
 	var mine *simOp
 	op := h.add(p, q, func(got *cni.AddResult, err error) {
 		if p.adding != mine || mine == nil && p.adding != nil {
@@ -95,6 +95,7 @@ func (h *sim) nextInterface(p *simPod) {
 		p.adding = nil
 		if err != nil {
 			h.checkServed(p, ifname, err)
+			h.checkStartsWithoutAPIServer(p, a, isWarm, err)
 			h.addFailed(p)
 			h.followAdvice(p, err)
 			return
@@ -102,7 +103,7 @@ func (h *sim) nextInterface(p *simPod) {
 		h.answered(p, s, ifname, got, begun)
 		h.checkAnswerIsLogged(p, ifname, got)
 		h.report(p)
-		h.checkCost(p, mine, free)
+		h.checkCost(p, mine, isWarm)
 	})
 	if mine = op; !op.Ended() {
 		p.adding = op
@@ -131,7 +132,7 @@ func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 
 // addFailed is the end of a sandbox that could not be made.
 func (h *sim) addFailed(p *simPod) {
-	p.adding = nil
+	p.adding, h.touched.failedAdds[p.identity()] = nil, true
 	h.kill(p)
 }
 
@@ -253,12 +254,12 @@ func (h *sim) deliver(i int) {
 	if a == nil || !a.serving || a.process.paused || d.node.off {
 		return
 	}
-	if h.rate == 0 || h.random.IntN(5) > 0 {
+	if !h.suffers(troubleDels) || h.random.IntN(5) > 0 {
 		h.dels = slices.Delete(h.dels, i, i+1)
 	} else {
 		h.count("DEL repeated")
 	}
-	if h.rate > 0 && h.random.IntN(12) == 0 {
+	if h.suffers(troubleDels) && h.random.IntN(12) == 0 {
 		h.count("DEL never sent")
 		return
 	}
@@ -323,10 +324,10 @@ func (h *sim) addAgain() {
 		}
 		addrs := addressesIn(got)
 		if !slices.Equal(addrs, s.addrs[ifname]) && s.nodeUID == p.node.uid(h) && !h.mayLose(p) {
-			h.fail("interface %s of %s had %v and is told %v", ifname, s.container, s.addrs[ifname], addrs)
+			h.failOrCount("interface %s of %s had %v and is told %v", ifname, s.container, s.addrs[ifname], addrs)
 		}
-		if h.rate == 0 && p.machine == nil && trusted && mine != nil && mine.cost.Load() > 0 {
-			h.fail("the ADD of %s, which has its address, waited for %d requests", p.name, mine.cost.Load())
+		if trusted && mine != nil && mine.cost.Load() > 0 && !h.allows(machineNeedsTheAPIServer, p.machine != nil) {
+			h.failOrCount("the ADD of %s, which has its address, waited for %d requests", p.name, mine.cost.Load())
 		}
 	})
 	if mine = op; !op.Ended() {

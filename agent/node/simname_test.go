@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -111,11 +112,33 @@ func (h *sim) published() (all []simName) {
 	return all
 }
 
-// checkSlices counts the slices that are late with an address that another namespace has got.
-func (h *sim) checkSlices(holders map[netip.Addr]*simPod) {
-	for _, name := range h.published() {
-		h.allows(recordsLag, holders[name.addr] != nil && holders[name.addr].namespace != name.namespace)
+// checkSlicesCatchUp is called before time passes in which only the controllers move, and its result afterwards. That
+// fails if a slice has all the while listed an address that the block does not confirm, although the leader was at work.
+func (h *sim) checkSlicesCatchUp(d time.Duration) (afterwards func()) {
+	// After a hindrance, informers and queues back off for up to a minute.
+	if h.noteLeader(); !h.plays.names || d < simControllerDelay || h.leader == nil || time.Since(h.ledSince) < time.Minute {
+		return func() {}
 	}
+	leader, before := h.leader, h.unconfirmedNames()
+	return func() {
+		h.noteLeader()
+		for _, name := range h.unconfirmedNames() {
+			if h.leader == leader && slices.Contains(before, name) {
+				h.failOrCount("Service %s/%s still publishes %s, which its block does not confirm", name.namespace, name.service, name.addr)
+			}
+		}
+	}
+}
+
+// unconfirmedNames returns the published addresses that are neither leased to the pod's node, nor pinned in its namespace.
+func (h *sim) unconfirmedNames() []simName {
+	blocks := h.blocksByPrefix()
+	return slices.DeleteFunc(h.published(), func(name simName) bool {
+		b, p := blocks[lease.BlockOf(name.addr)], h.every[name.uid]
+		lessee, leased := b.LesseeOf(name.addr)
+		pin, _ := b.PinAt(name.addr)
+		return p == nil || leased && lessee.Name == p.nodeName() || pin.Identity.Namespace == name.namespace
+	})
 }
 
 // isAssigned reports whether a pod uses an address, or its agent keeps that address for the pod's next sandbox.
@@ -148,7 +171,7 @@ func (h *sim) agreeOnNames() {
 			case h.allows(addressContested, pin.Holder().Kind == lease.HolderSeveralPods):
 			case h.allows(listedUntilPodStarts, e.Sticky && h.hasWaitingPod(&e)):
 			case !h.allows(listedOutsidePools, p != nil && !h.isInPool(a.Addr)):
-				h.fail("the endpoint of %s lists %s, which it has lost", e.Pod, a.Addr)
+				h.failOrCount("the endpoint of %s lists %s, which it has lost", e.Pod, a.Addr)
 			}
 		}
 	}
@@ -158,7 +181,7 @@ func (h *sim) agreeOnNames() {
 		p := h.every[name.uid]
 		mayPlayAnyMachine := name.namespace == simTenant && strings.HasPrefix(isKept[name.addr], simTenant+"/")
 		if isOwn := p != nil && isKept[name.addr] == p.endpoint(); !isOwn && !mayPlayAnyMachine && !h.isAssigned(name.addr, name.uid) && !h.mayStayListed(name.addr, name.uid) {
-			h.fail("Service %s/%s publishes %s, which the pod %s does not have", name.namespace, name.service, name.addr, name.uid)
+			h.failOrCount("Service %s/%s publishes %s, which the pod %s does not have", name.namespace, name.service, name.addr, name.uid)
 		}
 	}
 	for _, p := range h.running() {
@@ -171,7 +194,7 @@ func (h *sim) agreeOnNames() {
 			}
 			for _, addr := range p.sandbox.addrs[ifname] {
 				if !slices.Contains(names, simName{p.namespace, ifname, p.uid, addr}) && !h.allows(unpublishedUntilPinned, p.adopted && h.pinAt(addr).Identity.Pod != p.name) && !h.mayLose(p) {
-					h.fail("Service %s does not publish %s of %s", ifname, addr, p.name)
+					h.failOrCount("Service %s does not publish %s of %s", ifname, addr, p.name)
 				}
 			}
 		}

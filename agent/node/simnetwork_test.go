@@ -36,6 +36,13 @@ type simNetwork struct {
 // simNet is the network of most pods.
 func simNet() simNetwork { return simNetwork{"net", "ens1", "10.0.0.0/16", "four,overlapping", "six"} }
 
+// simRenamed is [simNet] under another name.
+func simRenamed() simNetwork {
+	n := simNet()
+	n.name = "renamed"
+	return n
+}
+
 func simStorage() simNetwork { return simNetwork{"storage", "ens2", "10.1.0.0/24", "storage", ""} }
 
 // simRewired is [simStorage] after a move to another link and subnet.
@@ -45,11 +52,10 @@ func simRewired() simNetwork { return simNetwork{"storage", "ens5", "10.5.0.0/24
 func (h *sim) networks(namespace string) []simNetwork {
 	all := []simNetwork{simNet(), simStorage()}
 	if h.plays.networks {
-		renamed, otherPool, sameLink := simNet(), simStorage(), simStorage()
-		renamed.name = "renamed"
+		otherPool, sameLink := simStorage(), simStorage()
 		otherPool.pool4 = "backup"
 		sameLink.name, sameLink.pool4 = "backup", "backup"
-		all = append(all, renamed, otherPool, sameLink, simRewired())
+		all = append(all, simRenamed(), otherPool, sameLink, simRewired())
 	}
 	if h.plays.tenant {
 		closed := simNetwork{namespace, "ens4", "10.2.0.0/24", "only-" + namespace, ""}
@@ -83,6 +89,9 @@ func (h *sim) foundNetworks() {
 		h.api.Put("namespaces", namespace)
 	}
 	h.putSpec("storage", simStoragePool())
+	if h.mode == modeOne {
+		h.putPool(simWide().pool4, simWide().subnet, "10.9.0.0-10.9.0.255")
+	}
 	if h.plays.networks {
 		h.putSpec("backup", v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: []string{"10.1.0.20-10.1.0.24"}})
 		h.putSpec("rewired", v2beta1.IPPoolSpec{Subnet: "10.5.0.0/24", IPs: []string{"10.5.0.1-10.5.0.5"}})
@@ -241,7 +250,7 @@ func (h *sim) changeNetworks() {
 // adds the networks of a group does not answer, or the runtime does not call Multus yet.
 func (h *sim) strand(p *simPod) {
 	switch further := p.networks.further(); {
-	case h.rate == 0 || h.calm || len(p.static) > 0 || len(further) == 0:
+	case !h.suffers(troubleInjection) || h.calm || len(p.static) > 0 || len(further) == 0:
 	case h.plays.group && (h.uninjected == p.name || h.random.IntN(3) == 0):
 		h.uninjected = ""
 		h.count("networks not injected")
@@ -281,12 +290,12 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	}
 	h.noteRecords()
 	was, _ := cluster.DecodeAddressConfig(h.lastRecords[simRecorded{p.namespace, p.identity(), addr}])
-	lacksLink, cannotBeJudged := was.Network == n.name && was.Link == "", was.Network == "" && n.pool4 == "storage" && h.faults["pool deleted"] > 0
+	lacksLink, cannotBeJudged := was.Network == n.name && was.Link == "", was.Network == "" && h.isEdited(n)
 	if !works && (lacksLink || cannotBeJudged) {
 		h.linkless[addr] = p.identity()
 	}
 	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity()) {
-		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
+		h.failOrCount("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }
 
@@ -305,10 +314,8 @@ func (h *sim) notePinsWithoutRecords() {
 	}
 }
 
-// lostRecords returns how often a node has lost its journal.
-func (h *sim) lostRecords() int {
-	return h.faults["journal lost"] + h.faults["disk replaced"] + h.faults["Node deleted"]
-}
+// lostRecords returns how many nodes have lost their journals since the cluster has last settled.
+func (h *sim) lostRecords() int { return len(h.touched.journals) }
 
 // restartIn deletes a StatefulSet's pod that runs in a network, and returns it. It returns nil if there is none.
 func (h *sim) restartIn(n simNetwork) *simPod {

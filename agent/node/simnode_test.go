@@ -80,6 +80,8 @@ type simAgent struct {
 	// learned its leases.
 	serving, started bool
 	booted           time.Time
+	// heard is when its last heartbeat before an outage began.
+	heard time.Time
 	// deaf is set when etcd is restored: its watches end. restored is set when the
 	// agent has noticed.
 	deaf     bool
@@ -289,7 +291,7 @@ func (h *sim) fill(n *simNode, a *simAgent) {
 	a.watchers = append(a.watchers, mine)
 	for _, w := range a.watchers {
 		version := h.api.Version()
-		if !h.calm && h.rate > 0 {
+		if !h.calm && h.suffers(troubleCaches) {
 			version -= min(version, uint64(h.random.IntN(8)))
 		}
 		w.begin(h.api, max(version, h.founded))
@@ -374,7 +376,7 @@ func (h *sim) mendEndpoints(n *simNode) {
 
 // listEndpoints has an agent list its endpoints soon, as it does every hour or two.
 func (h *sim) listEndpoints(n *simNode) {
-	if !h.calm && h.rate > 0 {
+	if !h.calm && h.suffers(troubleCaches) {
 		h.api.FallBehind(uint64(h.random.IntN(8)))
 	}
 	if n.agent != nil && n.agent.endpoints != nil {
@@ -385,7 +387,7 @@ func (h *sim) listEndpoints(n *simNode) {
 // writeEndpoint writes one endpoint that is due, and again after an error.
 func (h *sim) writeEndpoint(n *simNode) {
 	a := n.agent
-	if a == nil || !a.started || a.process.paused || a.writes.Len() == 0 || a.busy["endpoint"] {
+	if a == nil || !a.started || a.process.paused || a.writes.Len() == 0 || a.busy["endpoint"] || h.trouble == troubleWrites && n == h.victim {
 		return
 	}
 	next := 0 // in order after the faults, so that one that fails again and again starves no other

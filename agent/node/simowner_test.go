@@ -54,6 +54,6 @@ func (h *sim) checkOwner(p *simPod, e *lease.Endpoint) {
 		want = lease.Reference{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Name: p.set.name, UID: "set"}
 	}
 	if e.EndsWith != want {
-		h.fail("the endpoint of %s ends with %+v, want %+v", p.name, e.EndsWith, want)
+		h.failOrCount("the endpoint of %s ends with %+v, want %+v", p.name, e.EndsWith, want)
 	}
 }

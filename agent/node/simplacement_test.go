@@ -80,11 +80,11 @@ func (h *sim) followDeletions() {
 			continue
 		}
 		isLimited := func(n simNetwork) bool {
-			hasLimitedSix := p.v6 && n.pool6 != "" && len(h.pool(n.pool6).Spec.NodeName) > 0
+			hasLimitedSix := p.v6 && n.pool6 != "" && h.touched.limitedPools[n.pool6]
 			return n == simEdge() || n == simRacks() || n == simRail() || hasLimitedSix
 		}
 		if !p.hostile() && !p.rehomed && !slices.ContainsFunc(slices.Collect(maps.Values(p.networks)), isLimited) {
-			h.fail("the controller has deleted %s, whose addresses work on all nodes", p.name)
+			h.failOrCount("the controller has deleted %s, whose addresses work on all nodes", p.name)
 		}
 		h.leave(p)
 	}

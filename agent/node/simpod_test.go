@@ -70,6 +70,12 @@ type simPod struct {
 	orphan bool
 	// ranWith has the addresses of its sandboxes that the kubelet has reported.
 	ranWith map[netip.Addr]bool
+	// answeredWith has the addresses that its ADDs have returned.
+	answeredWith []netip.Addr
+	// misspelt is set if the annotation that names its pools is invalid.
+	misspelt bool
+	// sawRestore is set if it or its sandbox was there when etcd was restored.
+	sawRestore bool
 	// fromBefore is set while its sandbox has the addresses of another IPAM.
 	fromBefore bool
 	// back is set if the object has come back with a restore of etcd. Its kubelet takes longer to
@@ -190,6 +196,7 @@ func (h *sim) create(p *simPod) {
 	if key, text := p.naming(h.random.IntN(2) == 0); !h.nameSubnet(p, pod) && key != "" && !p.hostile() && h.random.IntN(2) == 0 {
 		p.named, pod.Annotations[key] = true, text
 	}
+	h.misspell(p, pod)
 	if len(p.static) > 0 {
 		key, text := p.choosing()
 		pod.Annotations[key] = text
@@ -256,7 +263,7 @@ func (h *sim) update(p *simPod, change func(*corev1.Pod)) {
 // schedule binds a pod to a node.
 func (h *sim) schedule() {
 	p := h.some(func(p *simPod) bool { return p.node == nil })
-	n := h.nodes[h.random.IntN(len(h.nodes))]
+	n := h.nodeFor(p)
 	if p == nil || !n.fit(h) || n.cut() || !h.suits(n, p) || p.machine != nil && slices.ContainsFunc(h.livePods(p.machine), func(o *simPod) bool { return o.node == n }) {
 		return
 	}

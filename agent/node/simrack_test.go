@@ -67,7 +67,7 @@ func (h *sim) leaveRack(p *simPod) {
 		case !p.isPlaced:
 			return false // The agent has to refuse the pod.
 		default:
-			h.fail("%s requires %s, and may go to node %s", p.name, home.addr, p.node.name)
+			h.failOrCount("%s requires %s, and may go to node %s", p.name, home.addr, p.node.name)
 		}
 		return true
 	})

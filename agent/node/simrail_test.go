@@ -46,12 +46,20 @@ func (h *sim) renumber(n *simNode) {
 	if node == nil {
 		return
 	}
-	n.number = h.random.IntN(simNodes)
+	h.setNumber(n, h.random.IntN(simNodes))
 	h.logf("node %s has number %d", n.name, n.number)
 	h.count("node renumbered")
 	node = node.DeepCopy()
 	node.Labels = n.labels()
 	h.api.Put("nodes", node)
+}
+
+// setNumber notes the parts that a node leaves and gets. Its agent hears of the change later.
+func (h *sim) setNumber(n *simNode, number int) {
+	if was := n.part(); number != n.number {
+		n.number = number
+		h.touched.addrs[was], h.touched.addrs[n.part()] = true, true
+	}
 }
 
 // replace replaces a machine by a new one with the same number.
@@ -70,7 +78,7 @@ func (h *sim) leaveParts() {
 		return
 	}
 	h.waiveHomes(homeInAnotherPart, func(at simPlace, home simHome) bool {
-		return onRail(home.addr) && (h.faults["node renumbered"] > 0 || slices.ContainsFunc(h.names(), func(name string) bool {
+		return onRail(home.addr) && (h.touched.addrs[home.addr] || slices.ContainsFunc(h.names(), func(name string) bool {
 			p := h.pods[name]
 			needs := slices.ContainsFunc(p.interfaces, func(ifname string) bool { return p.networks[ifname] == simRail() })
 			return needs && p.node != nil && (p.name == at.identity) != (p.node.part() == home.addr)
@@ -80,8 +88,9 @@ func (h *sim) leaveParts() {
 
 // checkPart fails if a pod gets an address of another node's part.
 func (h *sim) checkPart(p *simPod, ifname string, addr netip.Addr) {
-	if p.networks[ifname] == simRail() && onRail(addr) && addr != p.node.part() && h.faults["node renumbered"] == 0 {
-		h.fail("%s on %s got %s, which is not in the node's part", p.name, p.node.name, addr)
+	isForeign := p.networks[ifname] == simRail() && onRail(addr) && addr != p.node.part()
+	if isForeign && !h.allows(partOfFormerNumber, h.touched.addrs[addr] || slices.Contains(p.answeredWith, addr)) {
+		h.failOrCount("%s on %s got %s, which is not in the node's part", p.name, p.node.name, addr)
 	}
 }
 

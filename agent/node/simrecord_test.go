@@ -37,6 +37,14 @@ func (j *simRecord) count(kind string) {
 	j.faults[kind]++
 }
 
+// countOnce counts a kind once in a run, and reports whether this was the first time.
+func (j *simRecord) countOnce(kind string) (isFirst bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	isFirst, j.faults[kind] = j.faults[kind] == 0, 1
+	return isFirst
+}
+
 // complain makes the run fail at the next check.
 func (j *simRecord) complain(format string, args ...any) {
 	j.complaint.CompareAndSwap(nil, new(fmt.Sprintf(format, args...)))

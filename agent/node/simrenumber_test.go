@@ -32,7 +32,7 @@ func (h *sim) renumberActions() []simAction {
 			}
 		}},
 		{name: "orphans return", weight: 15, do: h.recreateOrphaningSet},
-		{name: "orphans expire", weight: 1, do: func() { h.expireOrphans() }},
+		{name: "orphans expire", weight: 1, fault: true, do: func() { h.expireOrphans() }},
 	}
 }
 
@@ -149,7 +149,7 @@ func (h *sim) checkRenumbered() {
 	if old := e.Addresses[i].Addr; next.uses(old) {
 		used := h.used(next)
 		if slices.ContainsFunc(h.addressesOf([]string{"four", "overlapping"}, next.node), func(a netip.Addr) bool { return !used[a] }) {
-			h.fail("%s has kept %s although its pools have room", p.name, old)
+			h.failOrCount("%s has kept %s although its pools have room", p.name, old)
 		}
 		return
 	}
@@ -173,7 +173,7 @@ func (h *sim) checkOrphaned(p *simPod) {
 	h.replacePods()
 	if next := h.pods[p.name]; next != nil && next.sandbox.whole(next) && next.networks[simFirst] == simNet() {
 		if h.count("evicted orphan started again"); !next.uses(old) {
-			h.fail("%s has lost %s while it was orphaned", p.name, old)
+			h.failOrCount("%s has lost %s while it was orphaned", p.name, old)
 		}
 	}
 }

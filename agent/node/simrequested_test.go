@@ -21,8 +21,11 @@ func (h *sim) noteRequest(identity, ifname string, n simNetwork, addr netip.Addr
 
 func (h *sim) forgetRequests(identity string) { maps.DeleteFunc(h.requested, ofIdentity(identity)) }
 
-// forgetTakenRequests drops the requests for addresses that another identity has, or may seem to have.
+// forgetTakenRequests drops the requests for addresses that another identity has, or may seem to have, and for those
+// that a pool has just got or lost.
 func (h *sim) forgetTakenRequests() {
+	h.noteEditedPools()
+	maps.DeleteFunc(h.requested, func(_ simPlace, want simHome) bool { return h.allows(requestOutsidePools, h.touched.addrs[want.addr]) })
 	maps.DeleteFunc(h.requested, func(at simPlace, want simHome) bool {
 		inJournal := func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == want.addr && e.Pod != at.identity })
@@ -49,15 +52,15 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	case h.allows(leasesHeldDown, h.hasWaitedForYield(p, want.addr)):
 	case p.namesSubnet && want.network == simApps():
 		h.checkRestoredInSubnet(p, want.addr)
-	case h.faults["pool edited"]+h.faults["pool deleted"] == 0 && slices.Contains(h.addressesOf(strings.Split(want.network.pool4, ","), p.node), want.addr):
-		h.fail("%s of %s got %v, and its earlier address %s is free", ifname, p.name, got, want.addr)
+	case slices.Contains(h.addressesOf(strings.Split(want.network.pool4, ","), p.node), want.addr):
+		h.failOrCount("%s of %s got %v, and its earlier address %s is free", ifname, p.name, got, want.addr)
 	}
 }
 
 // hasRecoveredItsCopiedAddress reports whether a StatefulSet's pod from a backup has got an address without a pin, after
 // a lost journal.
 func (h *sim) hasRecoveredItsCopiedAddress(p *simPod) bool {
-	return p.sticky() && h.fromBackup[p.uid] && h.lostRecords() > 0 && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
+	return p.sticky() && h.fromBackup[p.uid] && h.touched.journals[p.node] && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
 		return e.Owner.PodUID == p.uid && e.Adoptable() && slices.Contains(e.Sandboxes(), lease.UnknownSandbox)
 	})
 }

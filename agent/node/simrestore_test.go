@@ -93,6 +93,9 @@ func (h *sim) areBlocksLeft() bool {
 // renewal since, so that they know: the latest renewal is ten seconds old at most.
 func (h *sim) restoreEtcd() {
 	then := h.api.Version() - min(h.api.Version(), uint64(1+h.random.IntN(250)))
+	if h.mode == modeOne { // An earlier snapshot would bring an earlier fault back.
+		then = h.touched.since + h.random.Uint64N(h.api.Version()-h.touched.since+1)
+	}
 	if then <= h.founded || h.away.Load() || h.isRecovering() || !h.isSound(then) {
 		return
 	}
@@ -112,7 +115,8 @@ func (h *sim) restoreEtcdTo(then uint64) {
 	for _, n := range h.nodes {
 		n.replayed.Store(false)
 		n.hasBlocksLeft.Store(false)
-		n.number, _ = strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
+		number, _ := strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
+		h.setNumber(n, number)
 		if n.agent != nil {
 			n.agent.deaf = true
 			n.agent.History.RequestRestoreCheck()
@@ -126,6 +130,9 @@ func (h *sim) restoreEtcdTo(then uint64) {
 	h.restoreSets()
 	h.restorePods()
 	h.restoreHomes()
+	for _, p := range slices.Concat(slices.Collect(maps.Values(h.pods)), h.orphans) {
+		p.sawRestore = true
+	}
 }
 
 // forgetPinsOfAbsentPods drops what the judge demands of pins that only a block knows.

@@ -125,7 +125,7 @@ func (h *sim) checkRetained() {
 			return false
 		case h.allows(endpointDeleted, h.untold[to.identity] != ""), h.allows(podRenumbered, h.renumbered[addr] != "" || h.replaced[addr] != ""):
 		case !h.allows(retentionUnseen, h.listedSetsAt.Load() > to.deletedAt):
-			h.fail("%s of %s has not outlived its StatefulSet", addr, to.identity)
+			h.failOrCount("%s of %s has not outlived its StatefulSet", addr, to.identity)
 		}
 		return true
 	})

@@ -62,7 +62,7 @@ func (h *sim) drawFeatures() {
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
 		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1, subnets: h.seed%4 == 2,
-		racks: draw(4), names: draw(2), duties: draw(3),
+		racks: draw(3), names: draw(2), duties: draw(3),
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
@@ -71,7 +71,7 @@ func (h *sim) drawFeatures() {
 	if hasOperator := h.seed%4 == 1; !hasOperator && !h.plays.machines && !h.plays.tenant {
 		h.config.GC.Interval.Duration = 24 * time.Hour
 	}
-	h.logf("the run plays %+v, and statefulSetPoolChange is %s", h.plays, h.config.StatefulSetPoolChange)
+	h.logf("the run plays %+v in the mode %s, and statefulSetPoolChange is %s", h.plays, h.mode, h.config.StatefulSetPoolChange)
 }
 
 func newSimClients(t *testing.T) *simClients {
@@ -98,6 +98,7 @@ type sim struct {
 	*simWorld
 	t       *testing.T
 	seed    uint64
+	mode    simMode
 	random  *rand.Rand
 	clients *simClients
 	config  daemon.Config
@@ -122,9 +123,9 @@ type sim struct {
 	// uninjected is the name of a pod that the webhook will miss.
 	uninjected string
 	// undone is set if the last deletion of the pool storage was taken back. undoneInTerm counts the
-	// leaders that had ended by then.
-	undone       bool
-	undoneInTerm int
+	// leaders that had ended by then, and undoneAfterMisses the writes that the webhook had missed.
+	undone                          bool
+	undoneInTerm, undoneAfterMisses int
 	// strangers are the pods that have an address from before Holdfast.
 	strangers []*simStranger
 	// founded is the first version in which the namespaces and pools are there.
@@ -169,9 +170,21 @@ type sim struct {
 	// opsBegun and sandboxes count.
 	opsBegun, sandboxes int
 
-	// rate is how many of a hundred calls meet a fault.
+	// rate is how many of a hundred calls meet a fault, if they are of a kind that suffers.
 	rate int
-	calm bool
+	// trouble is the lasting fault of the mode one, and victim the node that a fault of one node strikes.
+	trouble simTrouble
+	victim  *simNode
+	touched simTouched
+	// moving has the rack that an identity's next pod avoids. misspelt is the name of a pod that will have an invalid annotation.
+	moving   map[string]string
+	misspelt string
+	// upgrades has the nodes whose agents are yet to be replaced.
+	upgrades []*simNode
+	// leader is the controller that has led without a hindrance since ledSince.
+	leader   *simProcess
+	ledSince time.Time
+	calm     bool
 	// inOrder is set when nothing is broken any more.
 	inOrder bool
 	acts    []simAction
@@ -216,6 +229,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
 	h.requested, h.promised = map[simPlace]simHome{}, map[netip.Addr]simPromise{}
+	h.touched, h.moving = newSimTouched(), map[string]string{}
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	h.api.Define(simOwner().Resource, memapi.Kind{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Empty: &appsv1.StatefulSet{}})
 	h.api.Mutate, h.api.Validate, h.api.NoStreamingLists = h.mutate, h.admit, h.random.IntN(3) == 0
@@ -230,24 +244,26 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 
 // drawMoods chooses what happens often in a run: see Groce and others, "Swarm Testing" (ISSTA 2012).
 func (h *sim) drawMoods() {
-	h.rate = []int{0, 3, 10, 25}[h.random.IntN(4)]
+	if h.rate = oneOf(h, 0, 3, 10, 25); h.mode == modeOne {
+		h.rate = oneOf(h, 10, 25)
+	}
 	h.drawFeatures()
-	h.acts = slices.Concat(h.actions(), h.featureActions())
+	h.acts = slices.Concat(h.actions(), h.everydayActions(), h.featureActions())
 	for _, a := range h.acts {
 		h.moods[a.name] = []int{0, 0, 1, 1, 3}[h.random.IntN(5)]
 		if a.featured {
 			h.moods[a.name] = max(h.moods[a.name], 1)
 		}
-		if h.rate == 0 && a.fault {
-			h.moods[a.name] = 0
-		}
 		if a.needed {
 			h.moods[a.name] = 1
+		}
+		if h.mode == modeOne && a.fault {
+			h.moods[a.name] = 0
 		}
 	}
 }
 
-// fail notes a violation; the run ends with it.
+// fail notes a violation of what holds under any faults. The run ends with it.
 func (h *sim) fail(format string, args ...any) {
 	if h.failed {
 		return
@@ -312,6 +328,7 @@ func (h *sim) step() {
 	h.followDeletions()
 	h.steps++
 	h.restartAgents()
+	h.noteLeader()
 	gates := h.ready(false)
 	if len(gates) > 0 && (h.director.Running() >= simOperations || h.random.IntN(4) > 0) {
 		g := gates[h.random.IntN(len(gates))]
@@ -332,15 +349,15 @@ func (h *sim) pass(g *simGate) {
 	case g.Call.stage == stageDisk && g.Call.who.dead.Load():
 		v.disk = []leasetest.DiskFault{leasetest.CrashUnsynced, leasetest.CrashSynced}[h.random.IntN(2)]
 	case g.Call.stage == stageEvents:
-		if v.oneEvent = h.random.IntN(3) == 0; h.random.IntN(500) < h.rate {
+		if v.oneEvent = h.random.IntN(3) == 0; h.random.IntN(500) < h.rate && h.suffers(troubleRequests) {
 			v.fault = oneOf(h, faultBroken, faultExpired)
 			h.count(v.fault.String())
 		}
 	case h.random.IntN(100) >= h.rate:
-	case g.Call.stage == stageDisk:
+	case g.Call.stage == stageDisk && h.suffers(troubleDisk) && (h.mode == modeAny || g.Call.who == h.victim.running.Load()):
 		v.disk = []leasetest.DiskFault{leasetest.Unsynced, leasetest.SyncedFailed}[h.random.IntN(2)]
 		h.count([]string{"", "disk write failed", "disk write stored and failed"}[v.disk])
-	case g.Call.stage == stageRequest:
+	case g.Call.stage == stageRequest && h.suffers(troubleRequests):
 		v.fault = []simFault{
 			faultConflict, fault429, fault500, fault504, faultLost, faultAnswerLost, faultLate, faultLate,
 		}[h.random.IntN(8)]

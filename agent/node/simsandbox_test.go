@@ -51,7 +51,7 @@ func (h *sim) directory() string {
 // seenNetns returns the directory that an agent finds where the runtime's should be.
 func (h *sim) seenNetns(n *simNode) netnsDir {
 	switch {
-	case h.rate == 0 || h.calm || h.random.IntN(5) > 0:
+	case !h.suffers(troubleNetns) || h.calm || h.random.IntN(5) > 0:
 		return netnsDir(n.netns)
 	case h.random.IntN(2) == 0:
 		h.count("agent sees another directory")

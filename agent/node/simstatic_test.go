@@ -71,7 +71,7 @@ func (p *simPod) choosing() (key, value string) {
 // checkChoice fails if a pod was answered with another address than that it asks for.
 func (h *sim) checkChoice(p *simPod, ifname string, got *cni.AddResult) {
 	if want, ok := p.choice(); ok && ifname == "eth0" && !slices.Contains(addressesIn(got), want) {
-		h.fail("%s asked for %s and got %v", p.name, want, addressesIn(got))
+		h.failOrCount("%s asked for %s and got %v", p.name, want, addressesIn(got))
 	}
 }
 

@@ -11,8 +11,7 @@ import (
 // In these scenarios several kept addresses suit an interface equally well, and the pod is replaced before the
 // choice is recorded.
 func TestScenarioOfEqualAddresses(t *testing.T) {
-	renamed := simNet()
-	renamed.name = "renamed"
+	renamed := simRenamed()
 	changes := map[string]simTemplate{
 		"OneInterfaceIsLeft":       {"net1": simNet()},
 		"NetworkIsRenamedToo":      {"net1": renamed},
@@ -64,8 +63,7 @@ func TestScenarioOfEqualAddresses(t *testing.T) {
 
 // A pod gets its kept address in a renamed network, and the ADD of its new interface writes the endpoint.
 func TestScenarioOfUnrecordedNetwork(t *testing.T) {
-	renamed := simNet()
-	renamed.name = "renamed"
+	renamed := simRenamed()
 	start := func(h *sim) *simPod {
 		p := h.createWeb(simTemplate{"net1": renamed})
 		h.runOn("b", p)

@@ -28,7 +28,6 @@ func (h *sim) startDualStack(networks simTemplate) (p *simPod, four, six netip.A
 
 // editSix changes the IPv6 pool.
 func (h *sim) editSix(change func(*v2beta1.IPPoolSpec)) {
-	h.faults["pool edited"]++
 	spec := h.pool("six").Spec.DeepCopy()
 	change(spec)
 	h.putSpec("six", *spec)
