@@ -1,12 +1,14 @@
-// Command mutants plants known bugs into a build of Holdfast, one at a time, and runs the tests that must
-// catch them. IPAMs have shipped these bugs.
+// Command mutants plants bugs into a build of Holdfast, to measure its checks. It changes no source file: `go test
+// -overlay` reads the patched files from build/_mutants, and all other files from the working tree.
 //
-// A bug is a patch beside this file. The text before its first "--- a/" is
-// its label:
+//	mutants [PREFIX...]          plants the bugs beside this file, and runs the tests that they name (make mutants)
+//	mutants -judge [PREFIX...]   plants the bugs in seeds/, and plays the simulation's seeds against each (make judge)
+//
+// A bug is a patch whose name says what it breaks. The text before its first "--- a/" is its label:
 //
 //	Bug: the wrong behaviour
-//	Seen: in which kind of project, and with which effect for users
-//	Breaks: which promise or rule of package lease
+//	Breaks: which promise or rule
+//	Seen: in which kind of project, and with which effect for users (optional)
 //	Here: why the patch looks as it does (optional)
 //	Tests: ./package TestThat|TestOther KEY=VALUE
 //
@@ -18,15 +20,12 @@
 // replaces an old text by a new one. It has only as many unchanged lines as make the old text
 // unique in its file, so that the bug survives an edit beside it.
 //
-// The command changes no source file: `go test -overlay` reads the patched files from build/_mutants, a
-// directory that ./... skips, and all other files from the working tree. `make mutants ONLY=q` runs the bugs
-// whose names begin with q. These flags select among all bugs:
+// # The bugs for the seeds
 //
-//	-since REV   plants the bugs in files that differ between REV and HEAD, or a
-//	             fixed few if git cannot compare them or none differs
-//	-most 4      plants at most four of them, which the commit selects
-//	-share 2/3   plants the second of three shares
-//	-json FILE   writes each verdict and its time as `go test -json` does
+// A bug in seeds/ names no tests. All of them go into one build of the simulation, so each must change nothing until
+// it is switched on. In its new lines, PLANTED is a condition that holds if the variable HOLDFAST_BUG has the bug's
+// name. Put it last in a condition: the command then tells whether a surviving bug was reached at all.
 //
-// A patch that does not apply fails every run, whichever bugs are selected.
+// A bug is caught by the first seed in which the judge reports a violation, unless that seed also fails without a bug.
+// A panic or a time-out catches nothing. The history of that seed is in build/_mutants/seeds/NAME.log.
 package main

@@ -2,69 +2,41 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
-	"github.com/holdfast-ipam/holdfast/internal/lot"
 )
-
-// verdict is the result of one mutant.
-type verdict struct {
-	caughtBy []string
-	missedBy []string
-	err      error
-	took     time.Duration
-}
-
-// caught reports whether every test that completed detected the bug. A test that did not run, because the bug
-// made an earlier test panic, does not count as a miss.
-func (v *verdict) caught() bool {
-	return v.err == nil && len(v.caughtBy) > 0 && len(v.missedBy) == 0
-}
-
-// outcome returns the verdict as the outcome of a test, and the reason for it.
-func (v *verdict) outcome() (as testevent.Outcome, why string) {
-	switch {
-	case v.err != nil:
-		first, _, _ := strings.Cut(v.err.Error(), "\n")
-		return testevent.Fail, first
-	case !v.caught():
-		return testevent.Fail, "missed by " + strings.Join(v.missedBy, ", ")
-	}
-	return testevent.Pass, "caught by " + strings.Join(v.caughtBy, ", ")
-}
 
 // options are the command's flags and arguments.
 type options struct {
-	results, since string
-	most           int
-	share          lot.Share
-	only           []string
+	results string
+	judge   bool
+	seeds   int
+	only    []string
 }
 
 func main() {
-	o := options{share: lot.Share{Number: 1, Of: 1}}
+	var o options
 	flag.StringVar(&o.results, "json", "", "write the verdicts to this `file` as go test -json writes outcomes")
-	flag.StringVar(&o.since, "since", "", "plant only the bugs in files that differ between this `revision` and HEAD, or a few where there are none")
-	flag.IntVar(&o.most, "most", 0, "plant at most this `number` of bugs, which the commit selects")
-	flag.Func("share", "plant only this `share` of the bugs, such as 2/3", func(text string) (err error) {
-		o.share, err = lot.ParseShare(text)
-		return err
-	})
+	flag.BoolVar(&o.judge, "judge", false, "plant the bugs in mutants/seeds, and play the simulation's seeds against each")
+	flag.IntVar(&o.seeds, "seeds", 200, "with -judge, play at most this `number` of seeds against a bug")
 	flag.Parse()
 	o.only = flag.Args()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, o); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, o)
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -76,138 +48,67 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	results, err := testevent.Create(o.results, "mutants")
+	name, prepare := "mutants", prepareTests
+	if o.judge {
+		name, prepare = "judge", prepareSeeds
+	}
+	results, err := testevent.Create(o.results, name)
 	if err != nil {
 		return fmt.Errorf("make the file that -json names: %w", err)
 	}
-	return results.Close(museum(ctx, tree, o, results))
-}
-
-// choose returns the mutants to plant. Every patch must apply, even if it is not selected.
-func choose(ctx context.Context, tree string, o options) ([]mutant, error) {
-	all, err := readMutants(filepath.Join(tree, "mutants"))
+	mutants, try, err := prepare(ctx, tree, o)
 	if err == nil {
-		err = applicable(tree, all)
+		err = tryAll(ctx, os.Stdout, results, mutants, try)
 	}
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case len(o.only) > 0:
-		all, err = named(all, o.only)
-	case o.since != "":
-		var why string
-		all, why = since(ctx, tree, o.since, all)
-		fmt.Println(why)
-	}
-	return shareOf(atMost(ctx, tree, o.most, all), o.share), err
+	return results.Close(err)
 }
 
-// museum plants mutants, and returns an error unless each mutant is caught by every test that it names.
-func museum(ctx context.Context, tree string, o options, results *testevent.File) error {
-	mutants, err := choose(ctx, tree, o)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if err := sound(ctx, tree, mutants); err != nil {
-		return err
-	}
-	fmt.Printf("Without a bug, every test passes (%.0f s).\n\n", time.Since(began).Seconds())
-	fmt.Printf("%-30s %-7s %5s  %s\n", "BUG", "", "SECS", "WHAT IT IS, AND WHICH TEST SAYS SO")
-	verdicts := plantAll(ctx, tree, mutants, results)
-	return summarize(mutants, verdicts, time.Since(began))
+func scratchOf(tree string) string { return filepath.Join(tree, "build", "_mutants") }
+
+// verdict is the result of one mutant.
+type verdict struct {
+	caught bool
+	// text says what has caught the bug, or else what was tried.
+	text string
 }
 
-// summarize prints how many bugs were caught. Its error says whether to fix a patch, a test or a label.
-func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
-	missed, broken := 0, 0
-	for i, v := range verdicts {
-		switch {
-		case v.err != nil:
-			broken++
-			fmt.Fprintf(os.Stderr, "\n%s: %v\n", mutants[i].name, v.err)
-		case !v.caught():
-			missed++
-		}
-	}
-	fmt.Printf("\n%d bugs, %d caught, %d missed, %d not planted, %.0f s\n",
-		len(mutants), len(mutants)-missed-broken, missed, broken, took.Seconds())
-	switch {
-	case broken > 0:
-		return errors.New("mend the patches that could not be planted, see above")
-	case missed > 0:
-		return errors.New("write the test that catches it beside the code that it breaks, or correct its label")
-	}
-	return nil
-}
+// trial tries to catch one mutant.
+type trial func(context.Context, *mutant) verdict
 
-// plantAll plants the mutants on one worker per core, and prints and records the verdicts in order.
-func plantAll(ctx context.Context, tree string, mutants []mutant, results *testevent.File) []verdict {
-	verdicts := make([]verdict, len(mutants))
-	done := make([]chan struct{}, len(mutants))
-	next := make(chan int)
-	var tracks sync.WaitGroup
-	for i := range mutants {
-		done[i] = make(chan struct{})
+// tryAll tries the mutants on one worker per core, and prints and records each verdict as it comes. It returns an
+// error unless all are caught.
+func tryAll(ctx context.Context, out io.Writer, results *testevent.File, mutants []mutant, try trial) error {
+	var workers errgroup.Group
+	var mu sync.Mutex
+	caught, width := 0, 0
+	for _, m := range mutants {
+		width = max(width, len(m.name))
 	}
-	for range runtime.NumCPU() {
-		tracks.Go(func() {
-			for i := range next {
-				verdicts[i] = try(ctx, tree, &mutants[i])
-				close(done[i])
+	workers.SetLimit(runtime.NumCPU())
+	for _, m := range mutants {
+		workers.Go(func() error {
+			began := time.Now()
+			v := try(ctx, &m)
+			if ctx.Err() != nil {
+				return ctx.Err()
 			}
+			mu.Lock()
+			defer mu.Unlock()
+			as, text := testevent.Fail, "NOT CAUGHT: "+v.text
+			if v.caught {
+				as, text, caught = testevent.Pass, "caught by "+v.text, caught+1
+			}
+			fmt.Fprintf(out, "%-*s %4.0f s  %s\n", width, m.name, time.Since(began).Seconds(), text)
+			results.End(m.name, as, text, time.Since(began))
+			return nil
 		})
 	}
-	tracks.Go(func() {
-		for i := range mutants {
-			next <- i
-		}
-		close(next)
-	})
-	for i := range mutants {
-		<-done[i]
-		show(&mutants[i], &verdicts[i])
-		as, why := verdicts[i].outcome()
-		results.End(mutants[i].name, as, why, verdicts[i].took)
+	if err := workers.Wait(); err != nil {
+		return err
 	}
-	tracks.Wait()
-	return verdicts
-}
-
-// try plants one mutant and runs its tests.
-func try(ctx context.Context, tree string, m *mutant) (v verdict) {
-	begun := time.Now()
-	defer func() { v.took = time.Since(begun) }()
-	overlay, err := m.plant(tree, filepath.Join(tree, "build", "_mutants"))
-	if err != nil {
-		return verdict{err: err}
+	fmt.Fprintf(out, "%d bugs, %d caught\n", len(mutants), caught)
+	if caught < len(mutants) {
+		return fmt.Errorf("%d not caught: sharpen the check, or correct the patch", len(mutants)-caught)
 	}
-	for _, s := range m.tests {
-		o, err := runSuite(ctx, tree, overlay, s)
-		if err != nil {
-			return verdict{err: err}
-		}
-		v.caughtBy = append(v.caughtBy, o.failed...)
-		v.missedBy = append(v.missedBy, o.passed...)
-	}
-	return v
-}
-
-func show(m *mutant, v *verdict) {
-	result := "caught"
-	switch {
-	case v.err != nil:
-		result = "ERROR"
-	case !v.caught():
-		result = "MISSED"
-	}
-	fmt.Printf("%-30s %-7s %5.1f  %s\n", m.name, result, v.took.Seconds(), m.bug)
-	const indent = 46
-	if len(v.caughtBy) > 0 {
-		fmt.Printf("%*s%s\n", indent, "", strings.Join(v.caughtBy, ", "))
-	}
-	if len(v.missedBy) > 0 {
-		fmt.Printf("%*smissed by %s\n", indent, "", strings.Join(v.missedBy, ", "))
-	}
+	return nil
 }

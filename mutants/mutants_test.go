@@ -1,15 +1,13 @@
 package main
 
 import (
+	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/holdfast-ipam/holdfast/e2e/testevent"
 )
 
 const example = `Bug: it says hello
@@ -26,7 +24,7 @@ Tests: ./loud TestThree
 +hello
 `
 
-// tree returns a tree with one file, and the example in its museum.
+// tree returns a tree with one file, and the example as its only patch.
 func tree(t *testing.T, file string) (dir string, m mutant) {
 	t.Helper()
 	dir = t.TempDir()
@@ -36,7 +34,7 @@ func tree(t *testing.T, file string) (dir string, m mutant) {
 		}
 	}
 	write("hello.txt", file)
-	write("z-hello.patch", example)
+	write("hello.patch", example)
 	mutants, err := readMutants(dir)
 	if err != nil || len(mutants) != 1 {
 		t.Fatalf("got %v, %v", mutants, err)
@@ -53,47 +51,36 @@ func TestLabelNamesTestsAndDiffNamesFiles(t *testing.T) {
 	if diff := cmp.Diff(want, m.tests, cmp.AllowUnexported(suite{})); diff != "" {
 		t.Errorf("tests (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]edit{{"hello.txt", "silence\n", "hello\n"}}, m.edits, cmp.AllowUnexported(edit{})); diff != "" || m.bug != "it says hello" {
-		t.Errorf("bug %q, edits (-want +got):\n%s", m.bug, diff)
+	if diff := cmp.Diff([]edit{{"hello.txt", "silence\n", "hello\n"}}, m.edits, cmp.AllowUnexported(edit{})); diff != "" {
+		t.Errorf("edits (-want +got):\n%s", diff)
 	}
 }
 
-func TestEveryBugCanBePlantedInThisTree(t *testing.T) {
-	root, err := filepath.Abs("..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	mutants, err := readMutants(filepath.Join(root, "mutants"))
-	if err == nil {
-		err = applicable(root, mutants)
-	}
-	if err != nil {
-		t.Error(err)
-	}
-}
-
-func TestEveryLabelIsWhole(t *testing.T) {
+func TestEveryBugCanBePlantedInThisTreeAndNamesATest(t *testing.T) {
 	mutants, err := readMutants(".")
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(mutants) == 0 {
+		t.Fatalf("%d bugs: %v", len(mutants), err)
 	}
-	for _, name := range few() {
-		if some, err := named(mutants, []string{name}); err != nil || len(some) != 1 {
-			t.Errorf("%s is to be planted without history, and names %d bugs (%v)", name, len(some), err)
+	for _, m := range mutants {
+		if err := m.apply("..", map[string]string{}); err != nil || len(m.tests) == 0 {
+			t.Errorf("%s has %d lines of tests: %v", m.name, len(m.tests), err)
 		}
 	}
 }
 
 func TestPlantingLeavesTheTreeAlone(t *testing.T) {
 	dir, m := tree(t, "silence\n")
-	scratch := t.TempDir()
-	overlay, err := m.plant(dir, scratch)
+	scratch, texts := t.TempDir(), map[string]string{}
+	if err := m.apply(dir, texts); err != nil {
+		t.Fatal(err)
+	}
+	overlay, err := writeOverlay(dir, scratch, texts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		filepath.Join(dir, "hello.txt"):             "silence\n",
-		filepath.Join(scratch, m.name, "hello.txt"): "hello\n",
+		filepath.Join(dir, "hello.txt"):     "silence\n",
+		filepath.Join(scratch, "hello.txt"): "hello\n",
 	} {
 		if got, err := os.ReadFile(path); string(got) != want {
 			t.Errorf("%s says %q, %v, want %q", path, got, err, want)
@@ -104,11 +91,10 @@ func TestPlantingLeavesTheTreeAlone(t *testing.T) {
 	}
 }
 
-func TestPatchThatDoesNotApplyTellsHowToRefreshIt(t *testing.T) {
+func TestPatchThatDoesNotApplyIsNamedAndNotCaught(t *testing.T) {
 	dir, m := tree(t, "noise\n")
-	_, err := m.plant(dir, t.TempDir())
-	if err == nil || !strings.Contains(err.Error(), "make mutants ONLY=z-hello") {
-		t.Errorf("got %v", err)
+	if v := tryTests(t.Context(), dir, &m); v.caught || !strings.Contains(v.text, "hello.patch does not apply any more") {
+		t.Errorf("got %+v", v)
 	}
 }
 
@@ -144,93 +130,28 @@ func TestEventsTellWhatBecameOfSubtests(t *testing.T) {
 func TestOnlyATestThatFailsCatchesABug(t *testing.T) {
 	for _, c := range []struct {
 		claim string
-		verdict
+		outcome
 		want bool
 	}{
-		{"the test fails", verdict{caughtBy: []string{"TestA"}}, true},
-		{"one fails and one passes", verdict{caughtBy: []string{"TestA"}, missedBy: []string{"TestB"}}, false},
-		{"no test came to its end", verdict{}, false},
-		{"the tests were not built", verdict{err: os.ErrInvalid}, false},
+		{"the test fails", outcome{failed: []string{"TestA"}}, true},
+		{"one fails and one passes", outcome{failed: []string{"TestA"}, passed: []string{"TestB"}}, false},
+		{"no test came to its end", outcome{}, false},
 	} {
-		if c.caught() != c.want {
-			t.Errorf("%s: caught %t, want %t", c.claim, c.caught(), c.want)
+		if got := c.verdict(); got.caught != c.want {
+			t.Errorf("%s: %+v", c.claim, got)
 		}
 	}
 }
 
-func TestVerdictIsTheOutcomeOfATest(t *testing.T) {
-	for why, c := range map[string]struct {
-		verdict
-		as testevent.Outcome
-	}{
-		"caught by TestA":  {verdict{caughtBy: []string{"TestA"}}, testevent.Pass},
-		"missed by TestB":  {verdict{caughtBy: []string{"TestA"}, missedBy: []string{"TestB"}}, testevent.Fail},
-		"invalid argument": {verdict{err: os.ErrInvalid}, testevent.Fail},
-	} {
-		if as, got := c.outcome(); as != c.as || !strings.HasPrefix(got, why) {
-			t.Errorf("%+v is %s: %s, want %s: %s", c.verdict, as, got, c.as, why)
+func TestRunFailsUnlessEveryBugIsCaught(t *testing.T) {
+	for survivor, want := range map[string]string{"": "2 bugs, 2 caught\n", "second": "2 bugs, 1 caught\n"} {
+		var out strings.Builder
+		err := tryAll(t.Context(), &out, nil, []mutant{{name: "first"}, {name: "second"}}, func(_ context.Context, m *mutant) verdict {
+			return verdict{caught: m.name != survivor}
+		})
+		if (err == nil) != (survivor == "") || !strings.HasSuffix(out.String(), want) {
+			t.Errorf("with the survivor %q, the run ends with %v after:\n%s", survivor, err, &out)
 		}
-	}
-}
-
-// git runs git in a directory that no configuration of this machine reaches.
-func git(t *testing.T, dir string, args ...string) {
-	t.Helper()
-	command := exec.CommandContext(t.Context(), "git", append([]string{"-c", "user.name=x", "-c", "user.email=x@example.com"}, args...)...)
-	command.Dir = dir
-	command.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null")
-	if out, err := command.CombinedOutput(); err != nil {
-		t.Fatalf("git %s: %v: %s", strings.Join(args, " "), err, out)
-	}
-}
-
-func TestSinceChoosesBugsInFilesThatDifferOrElseTheFew(t *testing.T) {
-	dir, m := tree(t, "silence\n")
-	m.path = filepath.Join(dir, "mutants", "z-hello.patch")
-	all := []mutant{m, {name: few()[0], edits: []edit{{file: "other.txt"}}}}
-	choose := func(revision, want, reason string) {
-		t.Helper()
-		chosen, why := since(t.Context(), dir, revision, all)
-		if len(chosen) != 1 || chosen[0].name != want || !strings.Contains(why, reason) {
-			t.Errorf("since %s, chosen are %v, because %s; want %s, because %s", revision, chosen, why, want, reason)
-		}
-	}
-	choose("HEAD", few()[0], "git cannot compare HEAD") // a tarball
-	git(t, dir, "init", "-q")
-	git(t, dir, "commit", "-q", "--allow-empty", "-m", "first")
-	git(t, dir, "add", "hello.txt")
-	git(t, dir, "commit", "-q", "-m", "second")
-	choose("HEAD~1", m.name, "1 of 2 bugs are in files that differ")
-	choose("HEAD", few()[0], "no bug is in a file that differs")
-	choose("HEAD~9", few()[0], "git cannot compare HEAD~9") // a shallow clone
-	choose("--output=x", few()[0], "git cannot compare --output=x")
-}
-
-func TestCommitAloneDecidesWhichOfTooManyBugsArePlanted(t *testing.T) {
-	dir := t.TempDir()
-	var all []mutant
-	for _, name := range strings.Fields("a b c d e f g h i j k l m n o p q r s t u v w x y z") {
-		all = append(all, mutant{name: name})
-	}
-	choose := func() (names string) {
-		for _, m := range atMost(t.Context(), dir, 6, all) {
-			names += m.name
-		}
-		return names
-	}
-	git(t, dir, "init", "-q")
-	git(t, dir, "commit", "-q", "--allow-empty", "-m", "first")
-	first, again := choose(), choose()
-	git(t, dir, "commit", "-q", "--allow-empty", "-m", "second")
-	if next := choose(); len(first) != 6 || again != first || next == first {
-		t.Errorf("a commit selects %s and then %s, and the next commit selects %s", first, again, next)
-	}
-}
-
-func TestEveryPatchThatDoesNotApplyIsNamed(t *testing.T) {
-	changed, m := tree(t, "noise\n")
-	if err := applicable(changed, []mutant{m, m}); err == nil || strings.Count(err.Error(), "does not apply any more") != 2 {
-		t.Errorf("of two patches that do not apply it says %v", err)
 	}
 }
 

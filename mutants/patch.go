@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,7 +13,6 @@ import (
 type mutant struct {
 	name  string // The name is the file name without .patch.
 	path  string
-	bug   string
 	tests []suite
 	edits []edit
 }
@@ -61,30 +59,19 @@ func readMutants(dir string) ([]mutant, error) {
 	return mutants, nil
 }
 
-// named returns the mutants with names that begin with one of the prefixes.
+// named returns the mutants with names that begin with one of the prefixes, or all if there is none.
 func named(mutants []mutant, prefixes []string) ([]mutant, error) {
 	some := slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool {
-		return !slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(m.name, prefix) })
+		return len(prefixes) > 0 && !slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(m.name, prefix) })
 	})
 	if len(some) == 0 {
-		return nil, fmt.Errorf("no patch in mutants begins with %q", prefixes)
+		return nil, fmt.Errorf("no patch begins with %q", prefixes)
 	}
 	return some, nil
 }
 
-// applicable returns an error with every patch that does not apply to the tree.
-func applicable(tree string, mutants []mutant) error {
-	var errs []error
-	for i := range mutants {
-		_, err := mutants[i].apply(tree)
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
-}
-
-// apply returns the texts of the files that the bug changes, by their paths in the tree.
-func (m *mutant) apply(tree string) (map[string]string, error) {
-	texts := map[string]string{}
+// apply plants the bug in texts, which has files by their paths in the tree. It reads a file that is missing there.
+func (m *mutant) apply(tree string, texts map[string]string) error {
 	for _, e := range m.edits {
 		var err error
 		text, read := texts[e.file]
@@ -97,10 +84,10 @@ func (m *mutant) apply(tree string) (map[string]string, error) {
 			texts[e.file], err = e.apply(text)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s does not apply any more: %w\nCorrect its lines so that it does what its label says, and run make mutants ONLY=%s", m.path, err, m.name)
+			return fmt.Errorf("%s does not apply any more: %w\nCorrect its lines so that it does what its label says", m.path, err)
 		}
 	}
-	return texts, nil
+	return nil
 }
 
 func readMutant(name, path string) (mutant, error) {
@@ -110,12 +97,12 @@ func readMutant(name, path string) (mutant, error) {
 	}
 	label, diff, _ := strings.Cut(string(text), "\n--- a/")
 	fields := readLabel(label)
-	for _, key := range []string{"Bug", "Seen", "Breaks", "Tests"} {
+	for _, key := range []string{"Bug", "Breaks"} {
 		if len(fields[key]) == 0 {
 			return mutant{}, fmt.Errorf("its label has no %q (see doc.go)", key)
 		}
 	}
-	m := mutant{name: name, path: path, bug: fields["Bug"][0]}
+	m := mutant{name: name, path: path}
 	for _, line := range fields["Tests"] {
 		s, err := readSuite(line)
 		if err != nil {
@@ -143,15 +130,10 @@ func readLabel(label string) map[string][]string {
 	return fields
 }
 
-// plant writes the patched files below scratch, with an overlay file that substitutes them for the originals.
-// It returns the path of the overlay file.
-func (m *mutant) plant(tree, scratch string) (string, error) {
-	dir := filepath.Join(scratch, m.name)
+// writeOverlay replaces dir by one with the texts, and with an overlay file that substitutes them for the files of
+// the tree. It returns the path of the overlay file.
+func writeOverlay(tree, dir string, texts map[string]string) (string, error) {
 	if err := os.RemoveAll(dir); err != nil {
-		return "", err
-	}
-	texts, err := m.apply(tree)
-	if err != nil {
 		return "", err
 	}
 	replace := map[string]string{}

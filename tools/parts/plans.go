@@ -62,8 +62,7 @@ func ciPlan(c change) plan {
 	p, base := testPlan(), "BASE="+c.base
 	p.front[0].make = append(p.front[0].make, "EXTRA=80s", base)
 	p.front = append(slices.Insert(p.front, 0, makes("demo", "demo").onCluster()),
-		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")),
-		makes("mutants", "mutants", "MOST=4", base))
+		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")))
 	p.beside = append(p.beside, makes("verify", "verify"), makes("model", "model", "SHORT=yes"))
 	if slices.ContainsFunc(c.files, affectsLinks) {
 		// A guest's clock counts instructions, so it can run in the background.
@@ -96,9 +95,7 @@ func soakParts(seed uint32) []part {
 		makes("crash", "crash", "MINUTES=4", from),
 		makes("kernels", "kernels").withTests("e2e/kernels", "cni/ifacer"),
 		makes("kernels-plugins", "kernels-plugins").withTests("cmd/holdfast-cni", "cni/detect", "cni/ifacer"),
-	}
-	for _, share := range shares(6) {
-		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share).withTests(append(product, "mutants")...))
+		makes("mutants", "mutants").withTests(append(product, "mutants")...),
 	}
 	parts = append(parts, makes("demo", "demo-test").onCluster().withTests("kind/test"))
 	for _, share := range shares(6) {
