@@ -58,10 +58,8 @@ func sources(t *testing.T, dirs ...string) string {
 	return all.String()
 }
 
-func productFolders() []string { return []string{"agent", "cmd", "cni", "crds", "internal", "lease"} }
-
 func product(t *testing.T) string {
-	return sources(t, productFolders()...)
+	return sources(t, "agent", "cmd", "cni", "crds", "internal", "lease")
 }
 
 // all returns the first group of each match, sorted and without repetitions. No match is a failure.
