@@ -38,7 +38,7 @@ func TestPodsThatComeAndGoAtOnce(t *testing.T) {
 	}
 	atOnce(t, "CHECK", staying)
 	atOnce(t, "DEL", pods)
-	mustBe(t, node.Namespace, empty)
+	mustBeWithoutPairs(t, node.Namespace, empty, staying...)
 	// The last pod ends while the first one starts.
 	last, first := pods[:1], pods[1:2]
 	atOnce(t, "ADD", last)
@@ -50,7 +50,7 @@ func TestPodsThatComeAndGoAtOnce(t *testing.T) {
 		last, first = first, last
 	}
 	atOnce(t, "DEL", last)
-	mustBe(t, node.Namespace, empty)
+	mustBeWithoutPairs(t, node.Namespace, empty, pods[:2]...)
 }
 
 // atOnce runs the coordinator for all pods at once.
@@ -105,7 +105,7 @@ func TestAddThatIsKilledIsMadeWhole(t *testing.T) {
 		p.check(t, "eth0", "")
 		reaches(t, name, node.Namespace, netip.Addr{}, on(at(lan6, 101).Addr()), netip.Addr{})
 		mustSucceed(t, p.run(t, "DEL", "eth0", ""))
-		mustBe(t, node.Namespace, empty)
+		mustBeWithoutPairs(t, node.Namespace, empty, p)
 		// The next round uses the same sandbox, as a runtime does that starts
 		// over.
 		p.Run(t, "ip", "rule", "del", "pref", "1000")

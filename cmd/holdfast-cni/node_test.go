@@ -305,6 +305,19 @@ func mustBe(t *testing.T, n *nettest.Namespace, before []string) {
 	}
 }
 
+// mustBeWithoutPairs is mustBe after the DELs of pods whose namespaces the test keeps. Their veth pairs must be down,
+// and are deleted as the end of the namespaces would delete them.
+func mustBeWithoutPairs(t *testing.T, n *nettest.Namespace, before []string, pods ...*pod) {
+	t.Helper()
+	for _, p := range pods {
+		if up := n.Run(t, "ip", "link", "show", "up", "dev", p.hostEnd()); up != "" {
+			t.Errorf("the DEL has left the link up: %s", up)
+		}
+		p.Run(t, "ip", "link", "del", "veth0")
+	}
+	mustBe(t, n, before)
+}
+
 // reaches fails the test unless the server answers over TCP and UDP and sees
 // the client's address as seen. A zero Addr accepts every address.
 func reaches(t *testing.T, what string, from *nettest.Namespace, source netip.Addr, to netip.AddrPort, seen netip.Addr) {

@@ -295,7 +295,7 @@ func TestAnInterfaceWithoutAddresses(t *testing.T) {
 	bare.add(t, "eth0", "")
 	bare.check(t, "eth0", "")
 	mustSucceed(t, bare.run(t, "DEL", "eth0", ""))
-	mustBe(t, campus.node.Namespace, before)
+	mustBeWithoutPairs(t, campus.node.Namespace, before, bare)
 }
 
 // A DEL of one interface does not change the others.
@@ -316,7 +316,7 @@ func TestDelOfOneInterfaceLeavesTheOthers(t *testing.T) {
 	reaches(t, "the node to eth0", campus.node.Namespace, netip.Addr{}, on(campus.lans[0].at(101)[0].Addr()), netip.Addr{})
 	mustSucceed(t, p.run(t, "DEL", "eth0", ""))
 	mustSucceed(t, p.run(t, "DEL", "net1", ""))
-	mustBe(t, campus.node.Namespace, empty)
+	mustBeWithoutPairs(t, campus.node.Namespace, empty, p)
 }
 
 // GC removes the remains of its own network's ended sandboxes, and of no other
@@ -351,7 +351,7 @@ func TestGCRemovesWhatIsOver(t *testing.T) {
 	mustSucceed(t, others.run(t, "DEL", "eth0", ""))
 	node.Run(t, "ip", "link", "del", "foreign")
 	gc(`null`)
-	mustBe(t, node.Namespace, empty)
+	mustBeWithoutPairs(t, node.Namespace, empty, others)
 	if left := node.requested(t); len(left) > 0 {
 		t.Errorf("GC left the requests %v", left)
 	}

@@ -142,6 +142,7 @@ func TestDelExcludesAddsExceptWhileItDeletesItsLink(t *testing.T) {
 	t.Parallel()
 	node, pods := newNodeWithPods(t, 2)
 	pods[0].add(t, "eth0", "")
+	node.Run(t, "ip", "link", "set", pods[0].hostEnd(), "down") // A DEL deletes only such a link itself.
 	pods[0].trace(t, "DEL", "eth0", func(r *netlinkRequest) {
 		switch {
 		case r.isTransaction() || r.header.Type == unix.RTM_DELRULE:
@@ -213,7 +214,7 @@ func TestPodsOfAnEarlierReleasePassCheckAndLeaveNothing(t *testing.T) {
 	atOnce(t, "DEL", pods[:1])
 	atOnce(t, "CHECK", pods[1:])
 	atOnce(t, "DEL", pods[1:])
-	mustBe(t, node.Namespace, empty)
+	mustBeWithoutPairs(t, node.Namespace, empty, pods...)
 }
 
 func TestAddAndDelOutliveAFirewallThatFlushesTheRulesetMeanwhile(t *testing.T) {

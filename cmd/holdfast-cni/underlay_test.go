@@ -162,6 +162,26 @@ func beyond(t *testing.T, lan *nettest.Switch, networks nets) (*nettest.Namespac
 	return far, outside.at(9)
 }
 
+func TestVethPairEndsWithItsNamespaceOrWithARepeatedDel(t *testing.T) {
+	t.Parallel()
+	node, _ := newNodeWithPods(t, 0)
+	empty := state(t, node.Namespace)
+	startAndDelete := func(t *testing.T, id string) *pod {
+		p := node.pod(t, id)
+		p.underlay(t, nets{lan4, lan6}, 101)
+		p.add(t, "eth0", "")
+		mustSucceed(t, p.run(t, "DEL", "eth0", ""))
+		if !has(t, node.Namespace, p.hostEnd()) {
+			t.Error("the DEL has waited for the deletion of the pair")
+		}
+		return p
+	}
+	t.Run("the namespace ends", func(t *testing.T) { startAndDelete(t, "e3") })
+	mustBecome(t, node.Namespace, empty)
+	mustSucceed(t, startAndDelete(t, "e4").run(t, "DEL", "eth0", ""))
+	mustBe(t, node.Namespace, empty)
+}
+
 // A DEL leaves nothing of its pod on the node, also if the agent and the pod's
 // namespace are gone by then. It does not touch the interfaces and rules of
 // other containers.

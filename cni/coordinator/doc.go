@@ -57,7 +57,8 @@
 // idempotent, so an ADD can be repeated after a partial run.
 //
 // DEL needs neither the agent nor the pod: it finds the node's end of the veth
-// pair by its name, and the routes and rules by their protocol. The MAC
+// pair by its name, and the routes and rules by their protocol. It sets the
+// pair down, and leaves its deletion to the end of the pod's namespace. The MAC
 // addresses of the pair are derived from the container ID, and the node's
 // routes have no source address, so routes and neighbours survive when the pair
 // is made again and when the node's address changes.

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 
@@ -40,8 +42,13 @@ func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 		return node.disconnect(conn, func() error { return nil })
 	}
 	// The kernel removes the routes and neighbours when the interface goes down. Deleting the interface waits for an
-	// RCU grace period, so that happens outside the lock, where concurrent DELs wait together.
-	err = node.disconnect(conn, func() error { return node.setLinkDown(veth) })
+	// RCU grace period, so that is left to the end of the pod's namespace, which follows this DEL. If the DEL is repeated,
+	// or the runtime has let go of the namespace, something else holds that, and the pair is deleted.
+	_, noNamespace := os.Stat(args.Netns)
+	endsWithNamespace := noNamespace == nil && veth.Attrs().Flags&net.FlagUp != 0
+	if err = node.disconnect(conn, func() error { return node.setLinkDown(veth) }); err == nil && endsWithNamespace {
+		return nil
+	}
 	return errors.Join(err, node.removeLink(veth))
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/containernetworking/cni/libcni"
 	current "github.com/containernetworking/cni/pkg/types/100"
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	"github.com/vishvananda/netlink"
 	"go4.org/netipx"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -183,6 +184,13 @@ func (p *pod) stop() {
 	if err := p.delete(); err != nil {
 		p.node.t.Fatal(err)
 	}
+	// The pod's namespace lasts as long as the test. Its end would delete the coordinator's veth pair.
+	p.Do(p.node.t, func() error {
+		if pair, err := netlink.LinkByName("veth0"); err == nil {
+			return netlink.LinkDel(pair)
+		}
+		return nil
+	})
 }
 
 func (p *pod) delete() (err error) {
