@@ -1,6 +1,9 @@
 package charts_test
 
 import (
+	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -88,6 +91,21 @@ func multusClaims(t *testing.T, c *chart) {
 		policy := get[admissionv1.ValidatingAdmissionPolicy](t, r, "ValidatingAdmissionPolicy/holdfast-multus-daemon")
 		binding := get[admissionv1.ValidatingAdmissionPolicyBinding](t, r, "ValidatingAdmissionPolicyBinding/holdfast-multus-daemon")
 		equal(t, "policyName", binding.Spec.PolicyName, policy.Name)
+	})
+	claim(t, "the thin plugin is Holdfast's build, unless the values name another Multus", func(t *testing.T) {
+		modules, err := os.ReadFile("../go.mod")
+		if err != nil {
+			t.Fatal(err)
+		}
+		library := regexp.MustCompile(`multus-cni\.v4 (\S+)`).FindSubmatch(modules)[1]
+		for values, want := range map[string]bool{
+			"multus.multusCNI.type=thin": true, fmt.Sprintf("multus.image.tag=%s", library): true,
+			"multus.image.repository=registry.example/holdfast-multus,multus.image.tag=0.5.0@sha256:1": true,
+			"multus.multusCNI.image.digest=sha256:1":                                                   true, "multus.image.tag=v4.2.2": false, thickMultus: false,
+		} {
+			env := c.render(t, values).container(t, multus, "config").Env
+			equal(t, values, slices.ContainsFunc(env, func(v corev1.EnvVar) bool { return v.Name == "HOLDFAST_MULTUS_STATUS_BACKLOG" }), want)
+		}
 	})
 	claim(t, "the daemon finds the plugins and programs that the runtime finds", func(t *testing.T) {
 		sees := func(values ...string) (mounts []string, env map[string]string) {

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers charts/holdfast/templates/multus.yaml cni/coordinator/
+//scenario:covers charts/holdfast/templates/multus.yaml cmd/holdfast-multus/ cni/coordinator/
 //scenario:takes 3m
 
 package e2e
@@ -34,9 +34,8 @@ func (s *scenario) keepCoresBusy() (stop func()) {
 	return cancel
 }
 
-// The thin Multus gives up its read of the pod on such a node, as docs/networks.md says.
+// Multus' own thin plugin gives up its read of the pod on such a node.
 func TestFortyPodsStartAtOnceOnABusyNodeWithoutAFailedSandbox(t *testing.T) {
-	installed(t, "--set", thick)
 	s := begin(t, "burst")
 	const size = 40
 	pool := s.pool("p", "10.6.162.1-10.6.162.200")
@@ -50,16 +49,22 @@ func TestFortyPodsStartAtOnceOnABusyNodeWithoutAFailedSandbox(t *testing.T) {
 	took := time.Since(began)
 	stop()
 
+	s.hadNoFailedSandbox()
+	t.Logf("%d pods were ready after %.0f s", size, took.Seconds())
+}
+
+// hadNoFailedSandbox judges all pods but "first", which waits for the survey of its pool.
+func (s *scenario) hadNoFailedSandbox() {
+	s.Helper()
 	failures, err := s.cluster.Kube.CoreV1().Events(s.namespace).List(s.ctx, metav1.ListOptions{FieldSelector: "reason=FailedCreatePodSandBox"})
 	s.must(err)
 	for _, e := range failures.Items {
 		switch {
 		case e.InvolvedObject.Name == "first":
 		case strings.HasSuffix(e.Message, freezerTimeout):
-			t.Logf("pod %s: %s", e.InvolvedObject.Name, e.Message)
+			s.Logf("pod %s: %s", e.InvolvedObject.Name, e.Message)
 		default:
-			t.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
+			s.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
 		}
 	}
-	t.Logf("%d pods were ready after %.0f s", size, took.Seconds())
 }

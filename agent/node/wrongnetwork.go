@@ -39,9 +39,13 @@ func (a *Agent) warnIfPodInWrongNetwork(was, pod *corev1.Pod) {
 	if neededMultus := hasStatus && selection.NamesNetworks(pod); !neededMultus && a.isServedByHoldfast(pod, entries) {
 		return
 	}
+	cause := "Multus was not ready on this node when it started"
+	if !selection.NamesNetworks(pod) { // Multus writes such a pod's status late, so a missing one does not tell the two apart.
+		cause = "either it has to name a network, because the default one has another IPAM, or " + cause
+	}
 	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(
-		"the pod runs without the network or pool that its annotation %s asks for: Multus was not ready on this node when it started. "+
-			"Its kept addresses stay kept. Delete the pod, and the next one gets its network: kubectl delete pod %s -n %s", asks, pod.Name, pod.Namespace))
+		"the pod runs without the network or pool that its annotation %s asks for: %s. "+
+			"Its kept addresses stay kept. Delete the pod, and the next one gets its network: kubectl delete pod %s -n %s", asks, cause, pod.Name, pod.Namespace))
 }
 
 // hasStatusOfEarlierSandbox reports whether a pod's network status is known to be older than its sandbox. The kubelet

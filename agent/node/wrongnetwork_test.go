@@ -43,7 +43,9 @@ func TestPodInAnotherNetworkThanItAsksForIsReported(t *testing.T) {
 			Spec:       corev1.PodSpec{HostNetwork: test.host},
 			Status:     corev1.PodStatus{PodIP: test.addr, PodIPs: []corev1.PodIP{{IP: test.addr}}},
 		})
-		if events := strings.Join(recordedEvents(a), "; "); strings.Contains(events, "WrongNetwork") != test.reported {
+		// The status of a pod that names no network may be on its way, so Multus is not the only suspect.
+		events, mayBeLate := strings.Join(recordedEvents(a), "; "), test.reported && test.annotations[pool] != ""
+		if strings.Contains(events, "WrongNetwork") != test.reported || strings.Contains(events, "has to name a network") != mayBeLate {
 			t.Errorf("%s: the events are %q", name, events)
 		}
 	}

@@ -403,9 +403,9 @@ multus:
     # Install Multus although Helm finds another one in the cluster. Nodes that have the other's
     # configuration keep it.
     allowAnother: false
-    # "thin", or "thick", which runs a privileged daemon on each node and fails no sandboxes when many
-    # pods start at once. If empty, a new installation gets "thin", and `helm upgrade` keeps the
-    # installed kind. You can change this while pods run.
+    # "thin", or "thick", which runs a privileged daemon on each node and needs the API server for
+    # every pod. If empty, a new installation gets "thin", and `helm upgrade` keeps the installed
+    # kind. You can change this while pods run.
     type: ""
     # The thick plugin's daemon does not know where the container runtime looks.
     daemon:
@@ -439,7 +439,9 @@ multus:
         memory: 96Mi
   # An image with /thin_entrypoint and, in /usr/src/multus-cni/bin, multus, multus-shim and
   # multus-daemon, like the upstream thin image. Both types use it. The chart of a release names
-  # the image holdfast-multus of that release.
+  # the image holdfast-multus of that release. With that image or the tag v4.3.0, the thin plugin is
+  # Holdfast's build of Multus. With another tag it is this image's, which fails a sandbox if the
+  # API server takes 250 ms.
   image:
     # Registry and name of Multus' image.
     repository: ghcr.io/k8snetworkplumbingwg/multus-cni

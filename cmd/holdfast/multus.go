@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
@@ -22,6 +24,7 @@ func multusConfigCommand() *cli.Command {
 			&cli.StringFlag{Name: "daemonset", Required: true, Usage: "`name` of the DaemonSet that installs Multus"},
 			&cli.BoolFlag{Name: "keep", EnvVars: []string{"HOLDFAST_KEEP_MULTUS"}, Usage: "leave the configuration on the node when Multus is uninstalled"},
 			&cli.StringFlag{Name: "plugin", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN"}, Usage: "`path` at which the entry point leaves Multus' plugin, which is tried and then installed"},
+			&cli.StringFlag{Name: "status-backlog", EnvVars: []string{"HOLDFAST_MULTUS_STATUS_BACKLOG"}, Usage: "install holdfast-multus from this program's directory in place of --plugin, and write the network statuses that it leaves in this `directory`"},
 			&cli.StringFlag{Name: "daemon-socket-dir", EnvVars: []string{"HOLDFAST_MULTUS_SOCKET_DIR"}, Usage: "`directory` of the socket of the thick plugin's daemon"},
 			&cli.StringFlag{Name: "daemon-plugin-dirs", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN_DIRS"}, Usage: "`directories` in which the daemon looks for plugins, separated by commas"},
 			&cli.StringFlag{Name: "cache-dir", EnvVars: []string{"HOLDFAST_MULTUS_CACHE_DIR"}, Usage: "`directory` of Multus' records of sandboxes, to repeat the DELs that the thick plugin has dropped"},
@@ -79,10 +82,18 @@ func multusOptions(c *cli.Context) (install.MultusOptions, error) {
 	if err != nil {
 		return install.MultusOptions{}, fmt.Errorf("find the API server: %w", err)
 	}
+	plugin, backlog := c.String("plugin"), c.String("status-backlog")
+	if backlog != "" {
+		self, err := os.Executable()
+		if err != nil {
+			return install.MultusOptions{}, fmt.Errorf("find holdfast-multus: %w", err)
+		}
+		plugin = filepath.Join(filepath.Dir(self), "holdfast-multus")
+	}
 	return install.MultusOptions{
 		API: api, From: c.String("from"), BinDir: c.String("bin-dir"), ConfDir: c.String("conf-dir"), Kubeconfig: c.String("kubeconfig"),
 		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"),
-		Node: c.String("node"), Keep: c.Bool("keep"), MeshBinDir: c.String("mesh-bin-dir"), Plugin: c.String("plugin"), State: c.String("state"),
+		Node: c.String("node"), Keep: c.Bool("keep"), MeshBinDir: c.String("mesh-bin-dir"), Plugin: plugin, StatusBacklog: backlog, State: c.String("state"),
 		Daemon: install.MultusDaemon{
 			SocketDir: c.String("daemon-socket-dir"), PluginDirs: c.String("daemon-plugin-dirs"), CacheDir: c.String("cache-dir"), NetnsDir: c.String("netns-dir"),
 		},

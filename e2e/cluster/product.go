@@ -254,6 +254,14 @@ exit 1`)
 	return err
 }
 
+// StallAPIServer stops the API server's process for a time. Connections to it stay open, and get no answer.
+func (c *Cluster) StallAPIServer(ctx context.Context, d time.Duration) error {
+	_, err := c.OnNode(context.WithoutCancel(ctx), c.controlPlane(), fmt.Sprintf(`
+pid=$(crictl inspect "$(crictl ps --quiet --state Running --name '^kube-apiserver$')" | jq .info.pid)
+kill -STOP "$pid"; sleep %g; kill -CONT "$pid"`, d.Seconds()))
+	return err
+}
+
 // StartAPIServer undoes StopAPIServer and waits until the API server answers
 // again. The controller manager and the scheduler have died without the API
 // server, so StartAPIServer restarts the kubelets.

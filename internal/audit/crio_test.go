@@ -23,6 +23,7 @@ func TestPodsFromBeforeMultusAreNamedOnNodesWithCRIO(t *testing.T) {
 		"beside the chart's Multus":   {"cri-o://1.34.1", []string{old, ours}, "shop/old"},
 		"beside another Multus":       {"cri-o://1.34.1", []string{old, theirs}, "shop/old"},
 		"beside a pod from Multus":    {"cri-o://1.34.1", []string{old, started}, "shop/old"},
+		"while Multus' pod is down":   {"cri-o://1.34.1", []string{old, started, strings.Replace(ours, "spec:", `status: {conditions: [{type: Ready, status: "False"}]}, spec:`, 1)}, ""},
 		"with containerd":             {"containerd://2.1.0", []string{old, ours, started}, ""},
 		"with Multus on another node": {"cri-o://1.34.1", []string{old, `{metadata: {name: multus}, spec: {nodeName: b, hostNetwork: true, containers: [{image: multus}]}}`}, ""},
 		"with pods that have no eth0": {"cri-o://1.34.1", []string{

@@ -35,6 +35,9 @@ func ConvertPod(from *corev1.Pod) (Pod, error) {
 
 		StartedByMultus: from.Annotations[networkStatusAnnotation] != "",
 		InstallsMultus:  installsMultus(from),
+		NotReady: slices.ContainsFunc(from.Status.Conditions, func(c corev1.PodCondition) bool {
+			return c.Type == corev1.PodReady && c.Status == corev1.ConditionFalse
+		}),
 	}
 	if owner := metav1.GetControllerOf(from); owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == "apps/v1" {
 		pod.StatefulSet = owner.Name

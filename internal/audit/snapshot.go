@@ -116,6 +116,8 @@ type Pod struct {
 	OptedOut bool
 	// StartedByMultus is set if Multus has set the pod's network up, and InstallsMultus if the pod puts Multus on its node.
 	StartedByMultus, InstallsMultus bool
+	// NotReady is set if the pod's condition Ready is False.
+	NotReady bool
 	// Machine is the name of the virtual machine that the pod runs, if any. The machine owns the pod's
 	// addresses.
 	Machine string

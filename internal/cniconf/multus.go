@@ -21,10 +21,15 @@ const (
 	// configuration list. Multus uses the CNI version of the pod's network. Most network plugins, and the
 	// networks that Holdfast generates, have version 0.3.1.
 	chainedPluginCNIVersion = "0.3.1"
+	// PodAnnotationsCapability makes containerd and CRI-O pass a pod's annotations to a plugin.
+	PodAnnotationsCapability = "io.kubernetes.cri.pod-annotations"
 )
 
 // Multus maintains the files through which the runtime calls the chart's Multus.
 type Multus struct {
+	// StatusBacklog is set if the plugin is holdfast-multus, and names the directory for its late network statuses.
+	StatusBacklog string
+
 	dir      string
 	binaries meshBinaries
 	// defaultIsNodes is set if Multus' default network is a file in dir, and not one from the chart.
@@ -106,6 +111,11 @@ func (m *Multus) Write(name string, generated []byte) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if m.StatusBacklog != "" {
+		if generated, err = configureOwnPlugin(conf, m.StatusBacklog); err != nil {
+			return "", err
+		}
+	}
 	// Istio's installer accepts its copy only if the main file is a list.
 	targets, usedByRuntime := n.listTargets(files)
 	isChained := len(targets) > 1 || len(n.planChain(files, targets[0], conf, usedByRuntime == n.mainName)) > 0
@@ -126,6 +136,20 @@ func (m *Multus) Write(name string, generated []byte) (path string, err error) {
 		return "", err
 	}
 	return filepath.Join(m.dir, name), removeFile(m.dir, otherName)
+}
+
+// configureOwnPlugin adds what holdfast-multus needs to spare the API server, and returns the encoded result. Multus'
+// own program ignores both keys.
+func configureOwnPlugin(conf map[string]any, statusBacklog string) ([]byte, error) {
+	multus := findMultus(conf)
+	if multus == nil {
+		return nil, errNoMultus
+	}
+	capabilities := map[string]any{PodAnnotationsCapability: true}
+	declared, _ := multus["capabilities"].(map[string]any)
+	maps.Copy(capabilities, declared)
+	multus["capabilities"], multus["statusBacklog"] = capabilities, statusBacklog
+	return json.Marshal(conf)
 }
 
 // replaceUnfitDefaultNetwork gives Multus another default network if the entry point has selected one that

@@ -5,6 +5,8 @@ import (
 	"maps"
 )
 
+var errNoMultus = errors.New("the configuration does not call Multus")
+
 // MultusFile is a file on a node that configures some installation of Multus.
 type MultusFile struct {
 	Name string
@@ -39,7 +41,7 @@ func MultusRequest(content []byte) (request map[string]any, defaultPlugins []str
 		return nil, nil, err
 	}
 	if request = maps.Clone(findMultus(conf)); request == nil {
-		return nil, nil, errors.New("the configuration does not call Multus")
+		return nil, nil, errNoMultus
 	}
 	request["name"], request["cniVersion"] = conf["name"], conf["cniVersion"]
 	for _, plugin := range pluginsOf(findDefaultNetwork(conf)) {

@@ -71,7 +71,7 @@ func remedies() []remedy {
 		cure: "The runtime has Multus check the cluster's network, also for a pod whose eth0 is in another. " +
 			"Make Multus' configuration a list with \"disableCheck\": true, or use the network as net1",
 	}, {
-		says: says(`context deadline|Client\.Timeout|^error waiting for pod: .*(?:timeout|timed out|connection re(?:fused|set)|too many requests|unable to handle|EOF$|not found$)`),
+		says: says(`context deadline|no answer from the API server|Client\.Timeout|^error waiting for pod: .*(?:timeout|timed out|connection re(?:fused|set)|too many requests|unable to handle|EOF$|not found$)`),
 		cure: "The node or the API server is busy, and the kubelet tries again", isTransient: true,
 	}}
 }

@@ -42,11 +42,12 @@ func (r release) images(ctx context.Context) error {
 		"holdfast-agent":      "usr/local/bin/holdfast-agent",
 		"holdfast-controller": "usr/local/bin/holdfast-controller",
 		"holdfast-cni":        "usr/local/bin/holdfast-cni",
+		"holdfast-multus":     "usr/local/bin/holdfast-multus",
 	}
 	for _, plugin := range packages {
 		programs[path.Base(plugin)] = "usr/local/lib/cni/" + path.Base(plugin)
 	}
-	// The reference plugins have Holdfast's licence.
+	// The reference plugins and Multus' library have Holdfast's licence.
 	own, err := r.imageOf(ownImage, "/usr/local/bin/holdfast-agent", "LICENSE", "v"+r.version, programs)
 	if err != nil {
 		return err

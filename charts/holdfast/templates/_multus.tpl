@@ -17,6 +17,14 @@ that it has, and gets the thin plugin otherwise. */ -}}
 {{- end -}}
 {{- end }}
 
+{{- /* The directory in which holdfast-multus leaves network statuses, or empty if nodes get another plugin. That is
+so for the thick plugin, and for an image of another Multus than the one that holdfast-multus is built from. */ -}}
+{{- define "holdfast.multusStatusBacklog" -}}
+{{- $image := .Values.multus.image -}}
+{{- $isOurs := or (eq (base $image.repository) "holdfast-multus") (regexMatch "^v4[.]3[.]0(@|$)" (toString $image.tag)) -}}
+{{- if and $isOurs (eq (include "holdfast.multusType" .) "thin") }}/run/holdfast-multus{{ end -}}
+{{- end }}
+
 {{- /* The pod spec of the Multus that this release runs now, as JSON. It is empty without one, and where Helm
 asks no cluster. */ -}}
 {{- define "holdfast.installedMultus" -}}

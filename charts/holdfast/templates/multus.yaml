@@ -13,6 +13,7 @@
 {{- $paths := include "holdfast.multusDaemonPaths" . | fromJson -}}
 {{- $installed := include "holdfast.installedMultus" . | fromJson -}}
 {{- $plugin := "/var/lib/multus/multus" -}}
+{{- $backlog := include "holdfast.multusStatusBacklog" . -}}
 {{- range list $multus.name $installer }}
 apiVersion: v1
 kind: ServiceAccount
@@ -38,7 +39,7 @@ rules:
     verbs: [get]
   - apiGroups: [""]
     resources: [pods/status]
-    verbs: [update]
+    verbs: [patch, update]
   - apiGroups: ["", events.k8s.io]
     resources: [events]
     verbs: [create, patch, update]
@@ -374,6 +375,10 @@ spec:
               value: "true"
             {{- end }}
             - {name: HOLDFAST_MULTUS_PLUGIN, value: {{ $plugin }}}
+            {{- with $backlog }}
+            # The node gets the thin plugin of this image instead, which an earlier image does not have.
+            - {name: HOLDFAST_MULTUS_STATUS_BACKLOG, value: {{ . }}}
+            {{- end }}
             {{- if $thick }}
             - {name: HOLDFAST_MULTUS_SOCKET_DIR, value: /host/run/multus}
             - name: HOLDFAST_MULTUS_PLUGIN_DIRS
@@ -412,6 +417,9 @@ spec:
               mountPath: /run/multus
             - name: cni-conf
               mountPath: {{ $confRoot }}
+            {{- with $backlog }}
+            - {name: status-backlog, mountPath: {{ . }}}
+            {{- end }}
             {{- if $thick }}
             # The daemon creates the directory of its socket anew at each start.
             - {name: run, mountPath: /host/run, readOnly: true}
@@ -440,6 +448,12 @@ spec:
           hostPath:
             path: {{ $confRoot }}
             type: DirectoryOrCreate
+        {{- with $backlog }}
+        - name: status-backlog
+          hostPath:
+            path: {{ . }}
+            type: DirectoryOrCreate
+        {{- end }}
         {{- if or $thick (ne $delegates "node") }}
         {{- include "holdfast.fileVolume" (dict "name" $multus.name "files" $files) | nindent 8 }}
         {{- end }}

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/networkstatus"
 )
 
 const (
@@ -65,9 +66,11 @@ type MultusOptions struct {
 	// MeshBinDir is the node's directory of CNI plugins, too, and gets Multus' plugin. A service mesh counts as
 	// uninstalled if its plugin is not there. If MeshBinDir is empty, only the node's configurations show that.
 	MeshBinDir string
-	// Plugin is the path at which the entry point leaves Multus' plugin. If it is empty, the entry point installs
-	// the plugin itself, and nothing is tried.
+	// Plugin is the path of holdfast-multus, or the one at which the entry point leaves Multus' plugin. If it is
+	// empty, the entry point installs the plugin itself, and nothing is tried.
 	Plugin string
+	// StatusBacklog is set if Plugin is holdfast-multus. It is a directory that has the same path on the node.
+	StatusBacklog string
 	// Daemon is empty for the thin plugin.
 	Daemon MultusDaemon
 	// State is the path of the file that CheckMultusReady reads. It may be empty.
@@ -99,6 +102,9 @@ func MaintainMultusConf(ctx context.Context, o MultusOptions) {
 	defer calls.Wait()
 	if k.plugin != nil {
 		calls.Go(func() { k.plugin.keepCalling(ctx) })
+	}
+	if o.StatusBacklog != "" {
+		calls.Go(func() { networkstatus.Backlog(o.StatusBacklog).Deliver(ctx, o.connectAsPlugin, o.Log) })
 	}
 	for {
 		if err := k.syncFiles(ctx, time.Now()); ctx.Err() == nil {
@@ -140,6 +146,7 @@ type multusFileKeeper struct {
 
 func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
 	k := multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == ""), owner: multusOwnerCheck{MultusOptions: o}}
+	k.files.StatusBacklog = o.StatusBacklog
 	if o.Plugin != "" {
 		k.plugin = &multusPlugin{MultusOptions: o}
 	}
@@ -319,6 +326,15 @@ func newRESTClient(api *rest.Config) (rest.Interface, error) {
 		return nil, err
 	}
 	return clients.REST(), nil
+}
+
+// connectAsPlugin returns a client with the token that the plugin has now.
+func (o MultusOptions) connectAsPlugin() (rest.Interface, error) {
+	api, err := clientcmd.BuildConfigFromFlags("", o.Kubeconfig)
+	if err != nil {
+		return nil, err
+	}
+	return newRESTClient(api)
 }
 
 // writeKubeconfig writes the Multus plugin's kubeconfig if the token or the CA certificate has changed.

@@ -19,7 +19,6 @@ import (
 	"github.com/containernetworking/cni/pkg/invoke"
 	cniversion "github.com/containernetworking/cni/pkg/version"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
@@ -44,7 +43,7 @@ type MultusDaemon struct {
 	CacheDir, NetnsDir string
 }
 
-// multusPlugin is the plugin that the entry point has left. One goroutine calls it, and another one installs it.
+// multusPlugin is the plugin for the node. One goroutine calls it, and another one installs it.
 type multusPlugin struct {
 	MultusOptions
 	// verdict is the result of the last trial, and hasPassed is set once any trial has passed.
@@ -113,8 +112,8 @@ func (p *multusPlugin) addMissingPod(ctx context.Context, request map[string]any
 	case regexp.MustCompile(`pods "` + name + `" not found|pod not found`).MatchString(err.Error()): // before Multus 4.2
 		return nil
 	case regexp.MustCompile(`error waiting for pod: .*deadline`).MatchString(err.Error()):
-		// The plugin waits a quarter of a second for the API server. On a busy node, that is too short for this
-		// container, which gets less of the processors than the runtime does.
+		// Multus' own plugin waits a quarter of a second for the API server. On a busy node, that is too short for
+		// this container, which gets less of the processors than the runtime does.
 		if err = p.getMissingPod(ctx, name); err == nil {
 			return nil
 		}
@@ -124,15 +123,12 @@ func (p *multusPlugin) addMissingPod(ctx context.Context, request map[string]any
 
 // getMissingPod sends the plugin's request to the API server with the plugin's kubeconfig, and with more patience.
 func (p *multusPlugin) getMissingPod(ctx context.Context, name string) error {
-	api, err := clientcmd.BuildConfigFromFlags("", p.Kubeconfig)
+	client, err := p.connectAsPlugin()
 	if err != nil {
 		return err
 	}
-	api.Timeout = multusCallTimeout
-	client, err := newRESTClient(api)
-	if err != nil {
-		return err
-	}
+	ctx, cancel := context.WithTimeout(ctx, multusCallTimeout)
+	defer cancel()
 	if err := client.Get().Namespace(p.Namespace).Resource("pods").Name(name).Do(ctx).Error(); !apierrors.IsNotFound(err) {
 		return err
 	}

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	nadclientset "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/client/clientset/versioned"
+	nadclient "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/client/clientset/versioned/typed/k8s.cni.cncf.io/v1"
+	"gopkg.in/k8snetworkplumbingwg/multus-cni.v4/pkg/k8sclient"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
+)
+
+// client returns Multus' own client with three calls replaced. If it returns nil, Multus tries to make one, and says why
+// it cannot.
+func (s *sandbox) client() *k8sclient.ClientInfo {
+	c, err := k8sclient.GetK8sClient(s.Kubeconfig, nil)
+	if err != nil || c == nil {
+		return nil
+	}
+	s.core = c.Client.CoreV1()
+	c.Client, c.NetClient = clientset{c.Client, s}, networkClientset{c.NetClient}
+	if s.isPlain {
+		c.EventRecorder = nil
+	}
+	return c
+}
+
+func (p pods) Get(context.Context, string, metav1.GetOptions) (*corev1.Pod, error) {
+	return p.sandbox.readPod()
+}
+
+func (p pods) UpdateStatus(_ context.Context, pod *corev1.Pod, _ metav1.UpdateOptions) (*corev1.Pod, error) {
+	return pod, p.sandbox.writeStatus(pod.Annotations[nadv1.NetworkStatusAnnot])
+}
+
+func (n networks) Get(_ context.Context, name string, options metav1.GetOptions) (network *nadv1.NetworkAttachmentDefinition, err error) {
+	err = patiently(func(ctx context.Context) (err error) {
+		network, err = n.NetworkAttachmentDefinitionInterface.Get(ctx, name, options)
+		return err
+	})
+	return network, err
+}
+
+// These types lead from Multus' clientsets to the three calls.
+type (
+	clientset struct {
+		kubernetes.Interface
+		sandbox *sandbox
+	}
+	coreGroup struct {
+		coreclient.CoreV1Interface
+		sandbox *sandbox
+	}
+	pods struct {
+		coreclient.PodInterface
+		sandbox *sandbox
+	}
+	networkClientset struct{ nadclientset.Interface }
+	networkGroup     struct {
+		nadclient.K8sCniCncfIoV1Interface
+	}
+	networks struct {
+		nadclient.NetworkAttachmentDefinitionInterface
+	}
+)
+
+func (c clientset) CoreV1() coreclient.CoreV1Interface {
+	return coreGroup{c.Interface.CoreV1(), c.sandbox}
+}
+
+func (g coreGroup) Pods(namespace string) coreclient.PodInterface {
+	return pods{g.CoreV1Interface.Pods(namespace), g.sandbox}
+}
+
+func (c networkClientset) K8sCniCncfIoV1() nadclient.K8sCniCncfIoV1Interface {
+	return networkGroup{c.Interface.K8sCniCncfIoV1()}
+}
+
+func (g networkGroup) NetworkAttachmentDefinitions(namespace string) nadclient.NetworkAttachmentDefinitionInterface {
+	return networks{g.K8sCniCncfIoV1Interface.NetworkAttachmentDefinitions(namespace)}
+}

@@ -1,0 +1,69 @@
+// Command holdfast-multus is Multus' thin plugin, from its unchanged library, with a client that spares the API server.
+// The chart installs it on the nodes under the name multus.
+//
+// Multus' own program reads the pod three times, and fails the sandbox if the first answer takes 250 ms. Here the pod
+// is made from what the runtime has passed. A pod that names no network waits for no request: its network status goes
+// to a [networkstatus.Backlog]. Any other pod waits for one read of each network and for one write of its status.
+//
+// Configuration, cache and errors are Multus' own, so either program can end the sandboxes of the other.
+//
+// The pod that Multus gets has only a name, a UID and annotations. Before you take another version of the library, read
+// what it uses of a pod. The tests count its requests.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"runtime/debug"
+
+	"github.com/containernetworking/cni/pkg/skel"
+	cniversion "github.com/containernetworking/cni/pkg/version"
+	"gopkg.in/k8snetworkplumbingwg/multus-cni.v4/pkg/multus"
+)
+
+// version is set by the linker.
+var version string
+
+func main() {
+	printsVersion := flag.Bool("version", false, "print the version")
+	flag.Parse()
+	if *printsVersion {
+		fmt.Printf("holdfast-multus version %s, with Multus %s\n", version, libraryVersion())
+		return
+	}
+	skel.PluginMainFuncs(skel.CNIFuncs{
+		Add:    add,
+		Del:    del,
+		Check:  func(args *skel.CmdArgs) error { return multus.CmdCheck(args, nil, nil) },
+		GC:     func(args *skel.CmdArgs) error { return multus.CmdGC(args, nil, nil) },
+		Status: func(args *skel.CmdArgs) error { return multus.CmdStatus(args, nil, nil) },
+	}, cniversion.All, "Multus' thin plugin, as Holdfast "+version+" builds it")
+}
+
+func libraryVersion() string {
+	if build, ok := debug.ReadBuildInfo(); ok {
+		for _, module := range build.Deps {
+			if module.Path == "gopkg.in/k8snetworkplumbingwg/multus-cni.v4" {
+				return module.Version
+			}
+		}
+	}
+	return "unknown"
+}
+
+func add(args *skel.CmdArgs) error {
+	result, err := multus.CmdAdd(args, nil, newSandbox(args).client())
+	if err != nil {
+		return err
+	}
+	return result.Print()
+}
+
+// del leaves Multus its own client if it has to ask the API server. The short deadlines of that client let a sandbox
+// end during an outage.
+func del(args *skel.CmdArgs) error {
+	if s := newSandbox(args); s.isPlain || s.isRecorded() {
+		return multus.CmdDel(args, nil, s.client())
+	}
+	return multus.CmdDel(args, nil, nil)
+}
