@@ -3,17 +3,29 @@ package main
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
-// These constants say what stands between the runtime and the plugins of a network.
+// These constants say what stands between the runtime and the plugins of a network. The thin plugin is holdfast-multus,
+// and the stock one is Multus' own thin plugin.
 const (
 	noMultus    = "none"
 	thinMultus  = "thin"
+	stockMultus = "stock"
 	thickMultus = "thick"
 )
 
-// secondInterface names a pod's macvlan interface when the pod's eth0 is in another network.
-const secondInterface = "net1"
+func multusKinds() []string { return []string{thinMultus, stockMultus, thickMultus, noMultus} }
+
+const (
+	// secondInterface names a pod's macvlan interface when the pod's eth0 is in another network.
+	secondInterface = "net1"
+	// noInterface stands for a pod that names no network. It has only the default network, of ptp and host-local.
+	noInterface = "no network"
+)
+
+// apiServerPause is how long the API server stands still in a case with Paused.
+const apiServerPause = 2 * time.Second
 
 // chainCase is one combination of the conditions in the scenario "chain".
 type chainCase struct {
@@ -22,6 +34,8 @@ type chainCase struct {
 	Interface string
 	// Running is the number of pods that the node already has. Concurrency is the number of concurrent calls.
 	Running, Concurrency int
+	// Paused is set if the API server stands still when the ADDs begin.
+	Paused bool `json:",omitempty"`
 }
 
 // conditions describes the case without its IPAM.
@@ -30,6 +44,9 @@ func (c chainCase) conditions() string {
 }
 
 func (c chainCase) situation() string {
+	if c.Paused {
+		return fmt.Sprintf("%s, API server paused for %s", c.Interface, apiServerPause)
+	}
 	return fmt.Sprintf("%s, %d pods running", c.Interface, c.Running)
 }
 
@@ -46,6 +63,23 @@ func (c chainCase) withIPAM(name string) chainCase {
 	return c
 }
 
+// withMultus returns the same conditions behind another Multus.
+func (c chainCase) withMultus(kind string) chainCase {
+	c.Multus = kind
+	return c
+}
+
+// withHoldfast returns what the case becomes where Holdfast is installed and used.
+func (c chainCase) withHoldfast() chainCase {
+	if c.Interface != noInterface {
+		c.IPAM = holdfastName
+	}
+	if c.Multus == stockMultus {
+		c.Multus = thinMultus
+	}
+	return c
+}
+
 // chainPeers returns the chosen systems that the scenario "chain" compares Holdfast with. Whereabouts' slices
 // change nothing on a single node.
 func (o *options) chainPeers() []string {
@@ -53,28 +87,46 @@ func (o *options) chainPeers() []string {
 }
 
 // chainCases returns the cases of a round with a number of running pods, in the order of their measurement.
-// The IPAMs that are compared follow each other, and another one is first in each round.
-func (o *options) chainCases(round, running int) []chainCase {
-	ipams := append([]string{holdfastName}, o.chainPeers()...)
-	var cases []chainCase
-	for _, name := range []string{ifname, secondInterface} {
-		for _, concurrency := range o.chainConcurrency {
-			for _, multus := range []string{thinMultus, thickMultus, noMultus} {
-				for i := range ipams {
-					c := chainCase{ipams[(i+round-1)%len(ipams)], multus, name, running, concurrency}
-					if c.exists() && o.measuresCase(c) {
-						cases = append(cases, c)
-					}
+// The IPAMs and plugins that are compared follow each other, and another one is first in each round.
+func (o *options) chainCases(round, running int) (cases []chainCase) {
+	ipams := rotated(append([]string{holdfastName}, o.chainPeers()...), round-1)
+	kinds := append(rotated(multusKinds()[:2], round-1), multusKinds()[2:]...)
+	add := func(c chainCase) {
+		for _, c.Multus = range kinds {
+			for _, c.IPAM = range ipams {
+				if c.exists() && o.measuresCase(c) {
+					cases = append(cases, c)
 				}
 			}
 		}
 	}
+	for _, name := range []string{ifname, secondInterface, noInterface} {
+		for _, concurrency := range o.chainConcurrency {
+			add(chainCase{Interface: name, Running: running, Concurrency: concurrency})
+		}
+	}
+	if running == o.running[0] {
+		add(chainCase{Interface: ifname, Running: running, Concurrency: o.batchPods, Paused: true})
+	}
 	return cases
 }
 
+func rotated(names []string, by int) []string {
+	return slices.Concat(names[by%len(names):], names[:by%len(names)])
+}
+
 // exists reports whether the benchmark has the case. A second interface needs Multus, and so does Whereabouts
-// in its documentation.
+// in its documentation. The stock plugin stands only before host-local.
 func (c chainCase) exists() bool {
+	isThin := c.Multus == thinMultus || c.Multus == stockMultus
+	switch {
+	case c.Multus == stockMultus && c.IPAM != hostLocalName:
+		return false
+	case c.Interface == noInterface:
+		return isThin && c.IPAM == hostLocalName
+	case c.Paused:
+		return isThin && c.IPAM != whereaboutsName
+	}
 	needsMultus := c.Interface == secondInterface || c.IPAM == whereaboutsName
 	return c.Multus != noMultus || !needsMultus
 }
@@ -83,12 +135,13 @@ func (c chainCase) exists() bool {
 // highest concurrency.
 func (o *options) measuresCase(c chainCase) bool {
 	few, alone := c.Running == o.running[0], c.Concurrency == o.chainConcurrency[0]
-	isExtreme := alone || c.Concurrency == o.chainConcurrency[len(o.chainConcurrency)-1]
+	isExtreme := alone || c.Paused || c.Concurrency == o.chainConcurrency[len(o.chainConcurrency)-1]
 	switch o.extent {
 	case manualExtent:
-		return isExtreme && (few || c.Interface == ifname)
+		return isExtreme && (few || alone && c.Interface == ifname)
 	case goalsExtent:
-		return isExtreme && c.Interface == ifname && (few || alone && c.Multus == noMultus)
+		isCompared := c.Interface != secondInterface && c.IPAM != whereaboutsName && c.Multus != thickMultus && c.Multus != noMultus
+		return isExtreme && few && isCompared
 	}
 	return true
 }

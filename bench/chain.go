@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-ipam/holdfast/bench/process"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // batch holds the figures of one case in one round: pods start, and are then deleted.
@@ -55,6 +58,12 @@ func runChain(ctx context.Context, o *options, r *report, dir string) (err error
 	if err := n.open(ctx); err != nil {
 		return err
 	}
+	// Multus' pod writes the statuses of pods without a network, on the same cores.
+	var delivery sync.WaitGroup
+	defer delivery.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	delivery.Go(func() { n.deliverStatuses(ctx) })
 	if err := n.warmUp(ctx); err != nil {
 		return err
 	}
@@ -80,7 +89,7 @@ func runChain(ctx context.Context, o *options, r *report, dir string) (err error
 // warmUp starts one unmeasured pod with each kind of chain, so that no batch reads a program from disk.
 func (n *chainNode) warmUp(ctx context.Context) error {
 	for _, c := range n.options.chainCases(1, n.options.running[0]) {
-		if c.Concurrency != n.options.chainConcurrency[0] {
+		if c.Paused || c.Concurrency != n.options.chainConcurrency[0] {
 			continue
 		}
 		if err := n.measure(ctx, newBatch(c, 0), 1); err != nil {
@@ -181,6 +190,16 @@ func (n *chainNode) callForAll(ctx context.Context, b *batch, verb string, pods 
 	if b.Round > 0 {
 		process.AwaitIdle(ctx, idleLoad, batchIdleLimit)
 	}
+	var pause errgroup.Group
+	if b.Paused && verb == addVerb {
+		if err := n.lab.server.Pause(); err != nil {
+			return err
+		}
+		pause.Go(func() error {
+			apitest.Pause(ctx, apiServerPause)
+			return n.lab.server.Resume()
+		})
+	}
 	failed := make(chan *chainPod, len(pods))
 	_ = each(ctx, b.Concurrency, pods, func(_ int, p *chainPod) error {
 		times, err := n.callChain(ctx, verb, p)
@@ -190,6 +209,9 @@ func (n *chainNode) callForAll(ctx context.Context, b *batch, verb string, pods 
 		return nil
 	})
 	close(failed)
+	if err := pause.Wait(); err != nil {
+		return err
+	}
 	for p := range failed {
 		if err := n.repeatCall(ctx, verb, p); err != nil {
 			return fmt.Errorf("%s of %s failed %d times: %w", verb, p.name, tries, err)

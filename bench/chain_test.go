@@ -45,17 +45,22 @@ func chainOptions(extent string) options {
 	}
 }
 
-// chainFigures returns a finished run in which Holdfast's chain takes 30 ms, and every other chain 20 ms.
+// chainFigures returns a finished run in which an ADD takes 30 ms with Holdfast, 20 ms behind the stock Multus, and
+// otherwise 10 ms. The stock Multus fails while the API server is paused.
 func chainFigures(o options) *report {
 	r := newReport(o)
 	for _, t := range o.chainTurns() {
 		for _, c := range o.chainCases(t.round, t.running) {
 			b := newBatch(c, t.round)
-			b.Times = map[string][]float64{addVerb: {20}, delVerb: {20}}
-			if c.IPAM == holdfastName {
-				b.Times = map[string][]float64{
-					addVerb: {30}, delVerb: {30}, "macvlan ADD": {10}, "coordinator ADD": {float64(c.Running)}, "coordinator DEL": {5},
-				}
+			switch {
+			case c.Paused && c.Multus == stockMultus:
+				b.Failed, b.Times = 1, map[string][]float64{delVerb: {20}}
+			case c.Multus == stockMultus:
+				b.Times = map[string][]float64{addVerb: {20}, delVerb: {20}}
+			case c.IPAM == holdfastName:
+				b.Times = map[string][]float64{addVerb: {30}, delVerb: {20}}
+			default:
+				b.Times = map[string][]float64{addVerb: {10}, delVerb: {10}}
 			}
 			r.Chain = append(r.Chain, b)
 		}
@@ -71,7 +76,7 @@ func TestEveryExtentMeasuresAllGoalsOfTheChain(t *testing.T) {
 		for _, cells := range goals.rows {
 			got = append(got, strings.Fields(cells[1])[0]+" "+cells[3])
 		}
-		want := slices.Concat([]string{"1.00 yes", "0.50 yes", "1.00 yes", "25.00 no"}, slices.Repeat([]string{"1.50 no"}, 8))
+		want := []string{"0.50 yes", "1.50 no", "1.00 yes", "0 yes", "0 yes"}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s:\n%s", extent, printed(goals))
 		}
@@ -82,11 +87,11 @@ func TestManualHasTheMedianOfEachSystemInItsColumn(t *testing.T) {
 	r := chainFigures(chainOptions(manualExtent))
 	r.Stages, r.Concurrency = figures().Stages, []int{1}
 	want := [][]string{
-		{"the whole network, 1 at a time, thin Multus", "30", "20", "20"},
-		{"the whole network, 1 at a time, thick Multus", "30", "20", "20"},
-		{"the whole network, 40 at a time, thin Multus", "30", "20", "20"},
-		{"the whole network, 40 at a time, thick Multus", "30", "20", "20"},
-		{"the IPAM alone, 1 at a time", "2.0", "2.0", "100.0"},
+		{"a pod on the LAN, 1 at a time", "30", "10", "10", "20"},
+		{"a pod on the LAN, 40 at a time", "30", "10", "10", "20"},
+		{"a pod on the LAN, API server paused for 2s", "30", "10", "-", "all 3 failed"},
+		{"a pod that names no network", "10", "-", "-", "20"},
+		{"the IPAM alone, 1 at a time", "2.0", "2.0", "100.0", "-"},
 	}
 	if got := r.manualTable(); !slices.EqualFunc(got.rows, want, slices.Equal) {
 		t.Errorf("the table is\n%s", printed(got))
@@ -95,8 +100,9 @@ func TestManualHasTheMedianOfEachSystemInItsColumn(t *testing.T) {
 
 func TestIPAMsOfTheChainTakeTurnsInBeingFirst(t *testing.T) {
 	o := chainOptions(wholeExtent)
+	isThin := func(c chainCase) bool { return c.Multus == thinMultus }
 	for round, want := range []string{holdfastName, hostLocalName, whereaboutsName} {
-		if cases := o.chainCases(round+1, 10); cases[0].IPAM != want || len(cases) != 14*len(o.chainConcurrency) {
+		if cases := o.chainCases(round+1, 10); cases[slices.IndexFunc(cases, isThin)].IPAM != want || len(cases) != 18*len(o.chainConcurrency)+3 {
 			t.Errorf("round %d has %d cases, and begins with %v", round+1, len(cases), cases[0])
 		}
 	}

@@ -34,9 +34,9 @@ func (r *report) measuredCases() []chainCase {
 	for _, b := range r.Chain {
 		cases = append(cases, b.chainCase)
 	}
-	multus := []string{thinMultus, thickMultus, noMultus}
+	multus := multusKinds()
 	slices.SortFunc(cases, func(a, b chainCase) int {
-		return cmp.Or(cmp.Compare(a.Interface, b.Interface), a.Running-b.Running,
+		return cmp.Or(cmp.Compare(a.Interface, b.Interface), a.Running-b.Running, cmp.Compare(a.situation(), b.situation()),
 			slices.Index(multus, a.Multus)-slices.Index(multus, b.Multus), a.Concurrency-b.Concurrency, cmp.Compare(a.IPAM, b.IPAM))
 	})
 	return slices.Compact(cases)
@@ -49,10 +49,8 @@ func (r *report) chainSummary() table {
 		note:  r.edition(),
 		head:  []string{"", "Multus", "at a time", holdfastName, hostLocalName, whereaboutsName},
 	}
-	for _, c := range r.measuredCases() {
-		if c.IPAM != holdfastName {
-			continue
-		}
+	sameConditions := func(a, b chainCase) bool { return a.withIPAM(b.IPAM) == b }
+	for _, c := range slices.CompactFunc(r.measuredCases(), sameConditions) {
 		cells := []string{t.under(c.situation()), c.Multus, fmt.Sprint(c.Concurrency)}
 		for _, ipam := range t.head[len(cells):] {
 			cells = append(cells, r.summarizeCase(c.withIPAM(ipam)))
@@ -67,15 +65,22 @@ func (r *report) summarizeCase(c chainCase) string {
 	if len(r.batchesOf(c)) == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%.0f / %.0f%s", quantile(r.chainTimes(c, addVerb), 0.5), quantile(r.chainTimes(c, delVerb), 0.5), r.describeFailures(c))
+	return fmt.Sprintf("%s / %.0f", r.summarizeADDs(c), quantile(r.chainTimes(c, delVerb), 0.5))
 }
 
-// describeFailures returns the end of a cell, which is empty if no ADD of the case has failed.
-func (r *report) describeFailures(c chainCase) string {
-	if failed, total := r.failedSandboxes(c); failed > 0 {
-		return fmt.Sprintf(", %d of %d failed", failed, total)
+// summarizeADDs returns the median time of the ADDs that succeeded, and the number of the others.
+func (r *report) summarizeADDs(c chainCase) string {
+	median := quantile(r.chainTimes(c, addVerb), 0.5)
+	switch failed, total := r.failedSandboxes(c); {
+	case total == 0:
+		return "-"
+	case failed == total:
+		return fmt.Sprintf("all %d failed", total)
+	case failed == 0:
+		return fmt.Sprintf("%.0f", median)
+	default:
+		return fmt.Sprintf("%.0f (%d of %d failed)", median, failed, total)
 	}
-	return ""
 }
 
 // chainRatio divides the median of a figure in one case by the median of a figure in another case, for each
@@ -96,7 +101,7 @@ func (r *report) chainRatio(c chainCase, figure string, base chainCase, baseFigu
 func (r *report) chainDetails() table {
 	t := table{
 		title: "The whole chain in ms",
-		note:  "The times are those of first attempts that succeeded. The last two columns give Holdfast as a multiple of the row's IPAM: median of the rounds (least to most)",
+		note:  "The times are those of first attempts that succeeded. The last two columns give Holdfast as a multiple of the row, with its thin Multus in place of the stock one: median of the rounds (least to most)",
 		head:  []string{"", "IPAM", "sandboxes", "failed", "ADD p50", "max", "DEL p50", "max", "ADD", "DEL"},
 	}
 	for _, c := range r.measuredCases() {
@@ -107,8 +112,8 @@ func (r *report) chainDetails() table {
 			times := r.chainTimes(c, verb)
 			cells = append(cells, fmt.Sprintf("%.1f", quantile(times, 0.5)), fmt.Sprintf("%.1f", quantile(times, 1)))
 			var multiple ratio
-			if c.IPAM != holdfastName {
-				multiple = r.chainRatio(c.withIPAM(holdfastName), verb, c, verb)
+			if c != c.withHoldfast() {
+				multiple = r.chainRatio(c.withHoldfast(), verb, c, verb)
 			}
 			ratios = append(ratios, multiple.String())
 		}

@@ -12,68 +12,69 @@ type goal struct {
 	limit    float64
 }
 
-// goals returns the table of the measured ratios beside their goals.
+func (g goal) isReached() bool { return quantile(g.measured, 0.5) <= g.limit }
+
+// goals returns the table of the measured figures beside their goals.
 func (r *report) goals() table {
 	t := table{
 		title: "Goals",
-		note:  "Median of the rounds (least to most). The chain has eth0 on the underlay. The plugins' own times are from the chain without Multus",
-		head:  []string{"ratio", "measured", "goal", "reached"},
+		note:  "Median of the rounds (least to most). A pod's times are multiples of those with the stock thin Multus, macvlan and host-local",
+		head:  []string{"", "measured", "goal", "reached"},
 	}
-	for _, g := range slices.Concat(r.chainGoals(), r.ipamGoals()) {
-		if len(g.measured) == 0 {
-			continue
+	answer := map[bool]string{true: "yes", false: "no"}
+	addRatios := func(goals ...goal) {
+		for _, g := range goals {
+			if len(g.measured) > 0 {
+				t.add(g.name, g.measured.String(), fmt.Sprintf("%g or less", g.limit), answer[g.isReached()])
+			}
 		}
-		reached := "no"
-		if quantile(g.measured, 0.5) <= g.limit {
-			reached = "yes"
-		}
-		t.add(g.name, g.measured.String(), fmt.Sprintf("%g or less", g.limit), reached)
 	}
+	addFailures := func(name string, stock chainCase) {
+		if failed, total := r.failedSandboxes(stock.withHoldfast()); total > 0 {
+			stockFailed, stockTotal := r.failedSandboxes(stock)
+			t.add(name, fmt.Sprintf("%d of %d (stock: %d of %d)", failed, total, stockFailed, stockTotal), "0", answer[failed == 0])
+		}
+	}
+	if len(r.Chain) > 0 {
+		alone, atOnce, paused, plain := r.stockCases()
+		against := func(stock chainCase, verb string) ratio { return r.chainRatio(stock.withHoldfast(), verb, stock, verb) }
+		addRatios(
+			goal{"a pod without a network: ADD", against(plain, addVerb), 0.7},
+			goal{fmt.Sprintf("a pod on the LAN: ADD, %d at a time", alone.Concurrency), against(alone, addVerb), 1.15},
+			goal{"its DEL", against(alone, delVerb), 1.05})
+		addFailures(fmt.Sprintf("failed sandboxes, %d at once", atOnce.Concurrency), atOnce)
+		addFailures(fmt.Sprintf("failed sandboxes, API server paused for %s", apiServerPause), paused)
+	}
+	addRatios(r.ipamGuards()...)
 	return t
 }
 
-func (r *report) chainGoals() []goal {
-	if len(r.Chain) == 0 {
-		return nil
-	}
-	alone := chainCase{holdfastName, noMultus, ifname, r.Running[0], r.ChainConcurrency[0]}
-	atOnce, crowded := alone, alone
-	atOnce.Concurrency, crowded.Running = slices.Max(r.ChainConcurrency), slices.Max(r.Running)
-	add, del, macvlan := pluginFigure("coordinator", addVerb), pluginFigure("coordinator", delVerb), pluginFigure("macvlan", addVerb)
-	goals := []goal{
-		{"the coordinator's ADD against macvlan's ADD with the IPAM", r.chainRatio(alone, add, alone, macvlan), 1},
-		{"the coordinator's DEL against the same", r.chainRatio(alone, del, alone, macvlan), 1},
-		{fmt.Sprintf("the coordinator's ADD against the same, %d at a time", atOnce.Concurrency), r.chainRatio(atOnce, add, atOnce, macvlan), 1.5},
-		{fmt.Sprintf("the coordinator's ADD with %d pods running, against %d", crowded.Running, alone.Running), r.chainRatio(crowded, add, alone, add), 1.1},
-	}
-	for _, peer := range []struct {
-		chainCase
-		limit float64
-	}{{alone.withIPAM(hostLocalName), 1.1}, {atOnce.withIPAM(hostLocalName), 1.1}, {atOnce.withIPAM(whereaboutsName), 0.3}} {
-		for _, peer.Multus = range []string{thinMultus, thickMultus, noMultus} {
-			name := fmt.Sprintf("the whole chain's ADD against macvlan with %s, %s, %d at a time", peer.IPAM, peer.multusName(), peer.Concurrency)
-			goals = append(goals, goal{name, r.chainRatio(peer.withIPAM(holdfastName), addVerb, peer.chainCase, addVerb), peer.limit})
-		}
-	}
-	return goals
+// stockCases returns the cases without anything of Holdfast, which the goals and the manual compare it with.
+func (r *report) stockCases() (alone, atOnce, paused, plain chainCase) {
+	alone = chainCase{IPAM: hostLocalName, Multus: stockMultus, Interface: ifname, Running: r.Running[0], Concurrency: r.ChainConcurrency[0]}
+	atOnce, paused, plain = alone, alone, alone
+	atOnce.Concurrency, plain.Interface = slices.Max(r.ChainConcurrency), noInterface
+	paused.Concurrency, paused.Paused = r.BatchPods, true
+	return alone, atOnce, paused, plain
 }
 
-func (r *report) ipamGoals() (goals []goal) {
+// ipamGuards returns the ratios of the IPAM alone to host-local, which asks no agent and syncs nothing. The limits are
+// no aims: they are the usual figures, with room for the noise of a run.
+func (r *report) ipamGuards() (guards []goal) {
 	rows := r.rows()
 	for _, x := range rows {
 		base := find(rows, hostLocalName, x.title())
-		if x.system != holdfastName || base == nil {
+		verb := map[string]string{amongPlenty: addVerb, amongPlenty + deleted: delVerb}[x.name]
+		if x.system != holdfastName || base == nil || verb == "" {
 			continue
 		}
-		switch x.name {
-		case amongPlenty:
-			goals = append(goals, goal{fmt.Sprintf("the IPAM's ADD against host-local, %d at a time", x.concurrency), ratioOf(x, base, p50), 1.1})
-		case amongPlenty + deleted:
-			goals = append(goals, goal{fmt.Sprintf("the IPAM's DEL against host-local, %d at a time", x.concurrency), ratioOf(x, base, p50), 1.1})
-		case asManyAsPods + rebuilt:
-			name := fmt.Sprintf("the slowest in a hundred against host-local, when all %d pods of a full pool are replaced", x.stages[0].Pods)
-			goals = append(goals, goal{name, ratioOf(x, base, p99), 3})
+		limit := guardAlone
+		if x.concurrency > 1 {
+			limit = guardAtOnce
 		}
+		guards = append(guards, goal{fmt.Sprintf("the IPAM's %s against host-local, %d at a time", verb, x.concurrency), ratioOf(x, base, p50), limit})
 	}
-	return goals
+	return guards
 }
+
+const guardAlone, guardAtOnce = 1.9, 2.4

@@ -105,9 +105,9 @@ func (h *holdfast) offer(ctx context.Context, name string, r addresses) error {
 
 func (h *holdfast) plugin(node int, name string) (call, error) {
 	network, err := json.Marshal(map[string]any{
-		"cniVersion": "1.0.0", "name": name, "type": "macvlan",
-		// The pod's annotation names the pool.
-		"ipam": map[string]string{"type": "spiderpool", "ipam_unix_socket_path": h.agents[node].socket},
+		"cniVersion": "1.0.0", "name": name, "type": "macvlan", "master": "lo",
+		// These are the keys that the controller renders. The pod's annotation names the pool.
+		"ipam": map[string]any{"type": "spiderpool", "announce": false, "ipam_unix_socket_path": h.agents[node].socket},
 	})
 	return call{program: h.plug, network: network}, err
 }

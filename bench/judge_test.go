@@ -84,6 +84,22 @@ func TestQuickRunIsJudged(t *testing.T) {
 	}
 }
 
+func TestBuildThatHasDriftedFromHostLocalFails(t *testing.T) {
+	for took, fails := range map[float64]bool{10*guardAlone - 1: false, 10*guardAlone + 1: true} {
+		r := &report{Systems: []string{holdfastName, previousName, hostLocalName}}
+		for system, took := range map[string]float64{holdfastName: took, previousName: took, hostLocalName: 10} {
+			r.Stages = append(r.Stages, &stage{System: system, Name: amongPlenty + deleted, Del: []float64{took}})
+		}
+		results, err := testevent.Create(filepath.Join(t.TempDir(), "bench.json"), suite)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := results.Close(r.judgeAgainstPrevious(results)); (err != nil) != fails {
+			t.Errorf("%v ms against 10 ms are judged %v", took, err)
+		}
+	}
+}
+
 func TestBuildThatIsAQuarterSlowerInMostRoundsFails(t *testing.T) {
 	for _, c := range []struct {
 		times []float64

@@ -188,6 +188,9 @@ func (o *options) lowerDefaults(c *cli.Context) {
 	if !c.IsSet("rounds") {
 		o.rounds = map[string]int{manualExtent: enoughRounds, goalsExtent: 1}[o.extent]
 	}
+	if !c.IsSet("running") && o.extent == goalsExtent {
+		o.running = o.running[:1]
+	}
 	if !c.IsSet("peer-limit") {
 		o.peerLimit = 2 * time.Second
 	}
@@ -286,7 +289,7 @@ func (o *options) program(name string) string {
 func (o *options) programs() []string {
 	var all []string
 	if slices.Contains(o.scenarios, wholeChain) {
-		all = append(programsOf(holdfastName), "helm", "macvlan", "ptp", "host-local", "multus", "multus-shim", "multus-daemon", "thin_entrypoint")
+		all = append(programsOf(holdfastName), "helm", "macvlan", "ptp", "host-local", "holdfast-multus", "multus", "multus-shim", "multus-daemon", "thin_entrypoint")
 	}
 	for _, name := range o.systems {
 		all = append(all, programsOf(name)...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -13,10 +14,13 @@ import (
 	"github.com/containernetworking/cni/libcni"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/networkstatus"
 )
 
 // These constants describe the networks of the node. No packet leaves the benchmark's namespaces.
@@ -36,6 +40,7 @@ const (
 	netnsDir   = runDir + "/netns"
 	accountDir = runDir + "/secrets/kubernetes.io/serviceaccount"
 	cniDataDir = "/var/lib/cni"
+	backlogDir = runDir + "/holdfast-multus"
 )
 
 // chainNode is the node of the scenario "chain". It has the plugins and daemons of all variants at once, so
@@ -47,11 +52,10 @@ type chainNode struct {
 	router    []sandbox
 	mounts    []string
 	processes []*apitest.Process
-	// multusConfig is the runtime's configuration with either kind of Multus. directConfigs has the
-	// configurations without Multus, by the name of the network.
-	multusConfig  *libcni.NetworkConfigList
-	directConfigs map[string]*libcni.NetworkConfigList
-	holders       driver.Holders[*chainPod]
+	// multusConfigs has the runtime's configurations by the kind of Multus. directConfigs has those without
+	// Multus, by the name of the network.
+	multusConfigs, directConfigs map[string]*libcni.NetworkConfigList
+	holders                      driver.Holders[*chainPod]
 	// podCount numbers the pods.
 	podCount int
 }
@@ -111,7 +115,7 @@ func (n *chainNode) mountDirectories() error {
 		return fmt.Errorf("mount %s: %w", runDir, err)
 	}
 	n.mounts = append(n.mounts, runDir)
-	return makeDirs(netnsDir, accountDir, filepath.Dir(cni.DefaultSocket), filepath.Dir(nodeNetworkSocket))
+	return makeDirs(netnsDir, accountDir, backlogDir, filepath.Dir(cni.DefaultSocket), filepath.Dir(nodeNetworkSocket))
 }
 
 func makeDirs(dirs ...string) error {
@@ -168,10 +172,11 @@ func configureUplink(links *netlink.Handle, address string) error {
 }
 
 // installPlugins fills the plugin directory. Each kind of Multus has a directory of its own, because the chart
-// installs both under one name.
+// installs all under one name.
 func (n *chainNode) installPlugins() error {
 	plugins := map[string]string{
-		n.path(thinMultus, "multus"):  n.lab.program("multus"),
+		n.path(thinMultus, "multus"):  n.lab.program("holdfast-multus"),
+		n.path(stockMultus, "multus"): n.lab.program("multus"),
 		n.path(thickMultus, "multus"): n.lab.program("multus-shim"),
 	}
 	for _, name := range []string{"macvlan", "ptp", "host-local", "whereabouts"} {
@@ -254,12 +259,31 @@ func (n *chainNode) startMultus(ctx context.Context, chart driver.Chart) error {
 	if err != nil {
 		return err
 	}
-	return apitest.Await(ctx, readyLimit, "Multus has its configuration and its daemon", func(context.Context) (err error) {
+	var stock *libcni.NetworkConfigList
+	err = apitest.Await(ctx, readyLimit, "Multus has its configuration and its daemon", func(context.Context) (err error) {
 		if _, err = os.Stat("/run/multus/multus.sock"); err == nil {
-			n.multusConfig, err = libcni.LoadNetworkConf(n.path("installer"), "multus-cni-network")
+			stock, err = libcni.LoadNetworkConf(n.path("installer"), "multus-cni-network")
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	files := cniconf.NewMultus(n.path(thinMultus), "", false)
+	files.StatusBacklog = backlogDir
+	path, err := files.Write(cniconf.MultusConfListName, stock.Bytes)
+	if err != nil {
+		return err
+	}
+	n.multusConfigs = map[string]*libcni.NetworkConfigList{stockMultus: stock, thickMultus: stock}
+	n.multusConfigs[thinMultus], err = libcni.NetworkConfFromFile(path)
+	return err
+}
+
+// deliverStatuses does the work of the chart's Multus pod for the thin plugin, until ctx ends.
+func (n *chainNode) deliverStatuses(ctx context.Context) {
+	connect := func() (rest.Interface, error) { return n.lab.Kube.CoreV1().RESTClient(), nil }
+	networkstatus.Backlog(backlogDir).Deliver(ctx, connect, slog.Default())
 }
 
 // mountServiceAccount writes the files by which a program in a pod reaches the API server, and returns the

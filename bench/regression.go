@@ -12,6 +12,7 @@ const maxSlowdown = 1.25
 
 // judgeAgainstPrevious writes a test result for each step that both builds have, and returns an error if Holdfast
 // has become too slow in one. The builds are compared within each round, and the median of the rounds counts.
+// The guards against host-local stop a drift over several releases.
 func (r *report) judgeAgainstPrevious(results *testevent.File) (err error) {
 	rows, judged := r.rows(), 0
 	for _, x := range rows {
@@ -29,6 +30,13 @@ func (r *report) judgeAgainstPrevious(results *testevent.File) (err error) {
 			as, err = testevent.Fail, errors.Join(err, fmt.Errorf("%s: %s", x.title(), said))
 		}
 		results.End(x.title(), as, said, 0)
+	}
+	for _, g := range r.ipamGuards() {
+		said, as := fmt.Sprintf("it takes %s times as long, and the limit is %g", g.measured, g.limit), testevent.Pass
+		if len(g.measured) > 0 && !g.isReached() {
+			as, err = testevent.Fail, errors.Join(err, fmt.Errorf("%s: %s", g.name, said))
+		}
+		results.End(g.name, as, said, 0)
 	}
 	if judged == 0 {
 		return errors.New("no step was measured with both builds")

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
+	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 )
 
 // chainPod is a pod of the scenario "chain", and its sandbox.
@@ -32,17 +33,21 @@ type chainPod struct {
 
 func (p *chainPod) netns() string { return filepath.Join(netnsDir, "cni-"+p.container[:32]) }
 
-// createPod creates the pod's object, with the annotations that select its network.
-func (n *chainNode) createPod(ctx context.Context, p *chainPod) (err error) {
-	object := driver.Pod{Name: p.name, Node: nodeName(0)}
+// annotations returns the annotations that select the pod's network and pool.
+func (p *chainPod) annotations() map[string]string {
+	annotations := map[string]string{}
 	if p.IPAM == holdfastName {
-		object.Pools = fmt.Sprintf(`{"ipv4":[%q]}`, holdfastName)
+		annotations["ipam.spidernet.io/ippool"] = fmt.Sprintf(`{"ipv4":[%q]}`, holdfastName)
 	}
-	if p.Multus != noMultus {
-		key := map[string]string{ifname: "v1.multus-cni.io/default-network", secondInterface: "k8s.v1.cni.cncf.io/networks"}[p.Interface]
-		object.Annotations = map[string]string{key: driver.SystemNamespace + "/" + p.networkName()}
+	key := map[string]string{ifname: "v1.multus-cni.io/default-network", secondInterface: "k8s.v1.cni.cncf.io/networks"}[p.Interface]
+	if p.Multus != noMultus && key != "" {
+		annotations[key] = driver.SystemNamespace + "/" + p.networkName()
 	}
-	p.uid, err = n.lab.CreatePod(ctx, object)
+	return annotations
+}
+
+func (n *chainNode) createPod(ctx context.Context, p *chainPod) (err error) {
+	p.uid, err = n.lab.CreatePod(ctx, driver.Pod{Name: p.name, Node: nodeName(0), Annotations: p.annotations()})
 	return err
 }
 
@@ -75,7 +80,7 @@ func (n *chainNode) callChain(ctx context.Context, verb string, p *chainPod) (ma
 	// The benchmark waits for a call that has begun, as a runtime would.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pluginLimit)
 	defer cancel()
-	config := n.multusConfig
+	config := n.multusConfigs[p.Multus]
 	if p.Multus == noMultus {
 		config = n.directConfigs[p.networkName()]
 	}
@@ -85,6 +90,9 @@ func (n *chainNode) callChain(ctx context.Context, verb string, p *chainPod) (ma
 		{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", driver.Namespace}, {"K8S_POD_NAME", p.name},
 		{"K8S_POD_INFRA_CONTAINER_ID", p.container}, {"K8S_POD_UID", p.uid},
 	}}
+	fromKubelet := p.annotations()
+	fromKubelet["kubernetes.io/config.source"] = "api"
+	attachment.CapabilityArgs = map[string]any{cniconf.PodAnnotationsCapability: fromKubelet}
 	var err error
 	began := time.Now()
 	if verb == addVerb {

@@ -47,6 +47,9 @@ func (p *chainPod) verifyNetwork() (netip.Addr, error) {
 		return netip.Addr{}, err
 	}
 	defer links.Close()
+	if p.Interface == noInterface {
+		return addressOf(links, ifname, "veth", overlaySubnet)
+	}
 	address, err := addressOf(links, p.Interface, "macvlan", underlaySubnet)
 	if err != nil {
 		return address, err
@@ -133,9 +136,12 @@ func (p *chainPod) verifyRemoval() error {
 		return err
 	}
 	defer links.Close()
-	_, err = links.LinkByName(p.Interface)
-	if err == nil {
-		return fmt.Errorf("%s is still there", p.Interface)
+	name := p.Interface
+	if name == noInterface {
+		name = ifname
+	}
+	if _, err = links.LinkByName(name); err == nil {
+		return fmt.Errorf("%s is still there", name)
 	}
 	if _, gone := errors.AsType[netlink.LinkNotFoundError](err); !gone {
 		return err
