@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test ci soak soak-status soak-parts programs compile verify unit packages shuffle race e2e fuzz mutants crash kind-up kind-down generate build image load clean
+.PHONY: help demo demo-down test ci soak soak-status soak-parts programs compile verify unit packages shuffle race e2e fuzz mutants judge crash kind-up kind-down generate build image load clean
 
 # The version that programs print: the last tag and what came after it.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
@@ -178,9 +178,11 @@ conformance: demo ## Kubernetes' conformance tests of the network, with all pods
 fuzz: ## every fuzz target for TIME each (20s)
 	@tools/fuzz $(TIME)
 
-mutants: test-programs ## plant each known bug in our own code and see which test catches it (ONLY=q: those whose names begin so, BASE=main: those of files changed since, MOST=4: no more than that, SHARE=2/3: a third of all)
-	@mkdir -p $(RESULTS)
-	nice go run ./mutants $(if $(MOST),-most $(MOST)) $(if $(SHARE),-share $(SHARE)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
+mutants: test-programs ## plant each bug of mutants/ in the protocol, and see that its test fails (ONLY=fence: those whose names begin so)
+	@nice go run ./mutants -json $(RESULTS)/mutants.json $(ONLY)
+
+judge: ## plant each bug of mutants/seeds, and see that the simulation's judge catches it within SEEDS=200 (ONLY=keep: those whose names begin so)
+	@go run ./mutants -judge -json $(RESULTS)/judge.json $(if $(SEEDS),-seeds $(SEEDS)) $(ONLY)
 
 LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/compat/releases.txt))
 $(LAST_RELEASE)/holdfast-cni:

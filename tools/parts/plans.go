@@ -96,6 +96,7 @@ func soakParts(seed uint32) []part {
 		makes("kernels", "kernels").withTests("e2e/kernels", "cni/ifacer"),
 		makes("kernels-plugins", "kernels-plugins").withTests("cmd/holdfast-cni", "cni/detect", "cni/ifacer"),
 		makes("mutants", "mutants").withTests(append(product, "mutants")...),
+		makes("judge", "judge").withTests("agent/node"),
 	}
 	parts = append(parts, makes("demo", "demo-test").onCluster().withTests("kind/test"))
 	for _, share := range shares(6) {
