@@ -20,8 +20,17 @@ export KUBECONFIG := $(BUILD)/kind/kubeconfig
 export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false -trimpath)
 export CGO_ENABLED := 0
 
+DAILY := demo build generate unit verify packages sim e2e test ci
+
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v daily='$(DAILY)' '
+	  /^[a-z0-9-]+:.*## / { order[++n] = $$1; line[$$1] = sprintf("  make %-16s %s\n", $$1, $$2) }
+	  END {
+	    print "Every day:"
+	    for (i = 1; i <= split(daily, first, " "); i++) { printf "%s", line[first[i]]; delete line[first[i]] }
+	    print "\nNow and then:"
+	    for (i = 1; i <= n; i++) printf "%s", line[order[i]]
+	  }' $(MAKEFILE_LIST)
 
 demo: ## a StatefulSet keeps its addresses on a real cluster, from nothing
 	@cat e2e/demo/intro.txt
@@ -39,13 +48,13 @@ PARTS_TOOL = go -C tools build -o $(BIN)/parts ./parts; exec $(BIN)/parts
 test: ## the tests of every package, the simulation and the basic scenarios, then one summary (15 min)
 	@$(PARTS_TOOL) test
 
-ci: ## what CI runs: test, verify, and the race detector, scenarios and planted bugs for a change (25 min; BASE=main for several commits)
+ci: ## what CI runs: test, verify, and the race detector and further scenarios for a change (25 min; BASE=main for several commits)
 	@$(PARTS_TOOL) $(if $(BASE),-base '$(BASE)') ci
 
-soak: ## all checks that have not passed on this tree: before a release, and after a change of the protocol (TIME=2h: begin no part after that, PARTS="race sim": run these)
+soak: ## before a release: all checks that have not passed on this commit (TIME=2h: begin no part after that, PARTS="race sim": run these)
 	@$(PARTS_TOOL) $(if $(TIME),-for '$(TIME)') soak $(PARTS)
 
-soak-status: ## which parts of the soak have passed on this tree
+soak-status: ## which parts of the soak have passed on this commit
 	@$(PARTS_TOOL) status
 
 # The workflow of the soak has a job for each name.
@@ -92,10 +101,10 @@ shuffle: test-programs ## the tests of every package in random order, on busy co
 	wait $$! && exit $$failed
 
 # The tests of the manual and the chart only read texts.
-race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease, by default all)
+race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease, by default all; SHORT=yes: without the longest tests)
 	@mkdir -p $(RESULTS)
 	packages=$$(go list $(or $(PACKAGES),$(LONGEST) ./...) | grep -vE '/(docs|charts)$$')
-	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $$packages
+	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $(if $(SHORT),-short) $$packages
 
 # One process for each core plays runs.
 .PHONY: sim

@@ -42,9 +42,6 @@ func selectScenarios(ctx context.Context) error {
 }
 
 func selectShare(all []rota.Scenario, text string) ([]string, error) {
-	if text == "pages" {
-		return rota.Pages(all), nil
-	}
 	share, err := lot.ParseShare(text)
 	if err != nil {
 		return nil, fmt.Errorf("SHARE: %w", err)

@@ -1,7 +1,5 @@
 name: Soak
 on:
-  schedule:
-    - cron: '17 1 * * 6'
   workflow_dispatch:
   workflow_call:
 permissions: {contents: read}

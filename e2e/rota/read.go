@@ -23,7 +23,7 @@ func Read(tree string) (all []Scenario, err error) {
 		if err != nil {
 			return nil, err
 		}
-		s := Scenario{Covers: []string{"e2e/" + filepath.Base(path)}, Takes: Usual, ReadsPage: namesPage(file)}
+		s := Scenario{Covers: []string{"e2e/" + filepath.Base(path)}, Takes: Usual}
 		if err := s.readDirectives(tree, file); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
@@ -45,16 +45,6 @@ func Read(tree string) (all []Scenario, err error) {
 func isBasic(test *ast.FuncDecl) bool {
 	for node := range ast.Preorder(test) {
 		if call, ok := node.(*ast.CallExpr); ok && fmt.Sprint(call.Fun) == "begin" && len(call.Args) > 2 {
-			return true
-		}
-	}
-	return false
-}
-
-// namesPage reports whether a text in a file ends with the name of a page.
-func namesPage(file *ast.File) bool {
-	for node := range ast.Preorder(file) {
-		if text, ok := node.(*ast.BasicLit); ok && strings.HasSuffix(strings.TrimRight(text.Value, "\"`"), ".md") {
 			return true
 		}
 	}

@@ -28,8 +28,6 @@ type Scenario struct {
 	Takes  time.Duration
 	// IsBasic is set if the scenario runs for every commit.
 	IsBasic bool
-	// ReadsPage is set if the scenario's file takes commands or samples from a page of the manual.
-	ReadsPage bool
 }
 
 // Short returns the basic scenarios, and others whose stated times fit into extra together. Of the others,
@@ -61,24 +59,10 @@ func (s Scenario) isTouchedBy(changed []string) bool {
 	})
 }
 
-// Pages returns the scenarios that read a page. They are in no [Share], so that a changed page leaves the
-// results of the shares valid.
-func Pages(all []Scenario) (names []string) {
-	for _, s := range all {
-		if s.ReadsPage {
-			names = append(names, s.Name)
-		}
-	}
-	return names
-}
-
-// Share divides the scenarios that read no page into shares of about the same stated time, and returns one.
+// Share divides the scenarios into shares of about the same stated time, and returns one.
 func Share(all []Scenario, share lot.Share) (names []string) {
 	filled := make([]time.Duration, share.Of)
 	for _, s := range slices.SortedStableFunc(slices.Values(all), func(x, y Scenario) int { return cmp.Compare(y.Takes, x.Takes) }) {
-		if s.ReadsPage {
-			continue
-		}
 		emptiest := slices.Index(filled, slices.Min(filled))
 		if filled[emptiest] += s.Takes; share.Has(emptiest) {
 			names = append(names, s.Name)

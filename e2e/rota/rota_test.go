@@ -17,7 +17,7 @@ func scenarios() []rota.Scenario {
 		{Name: "b", Covers: []string{"lease/"}, Takes: time.Minute},
 		{Name: "basic", Takes: time.Minute, IsBasic: true},
 		{Name: "c", Covers: []string{"cni/"}, Takes: time.Minute},
-		{Name: "d", Covers: []string{"cni/"}, Takes: time.Minute, ReadsPage: true},
+		{Name: "d", Covers: []string{"cni/"}, Takes: time.Minute},
 		{Name: "long", Covers: []string{"lease/"}, Takes: time.Hour},
 	}
 }
@@ -53,10 +53,10 @@ func TestCommitDecidesWhichScenarioGetsItsTurn(t *testing.T) {
 	}
 }
 
-func TestSharesAreEvenAndLeaveThePagesOut(t *testing.T) {
+func TestSharesAreEven(t *testing.T) {
 	one, two := rota.Share(scenarios(), lot.Share{Number: 1, Of: 2}), rota.Share(scenarios(), lot.Share{Number: 2, Of: 2})
-	if got := fmt.Sprint(one, two, rota.Pages(scenarios())); got != "[long] [a b basic c] [d]" {
-		t.Errorf("the shares and the pages have %s", got)
+	if got := fmt.Sprint(one, two); got != "[long] [a b basic c d]" {
+		t.Errorf("the shares have %s", got)
 	}
 }
 
@@ -67,12 +67,11 @@ func TestScenariosOfThisTreeAreReadWithTheirKind(t *testing.T) {
 	}
 	kinds := map[string]string{}
 	for _, s := range all {
-		kinds[s.Name] = fmt.Sprintf("basic %t, page %t", s.IsBasic, s.ReadsPage)
+		kinds[s.Name] = fmt.Sprintf("basic %t", s.IsBasic)
 	}
 	for name, want := range map[string]string{
-		"TestWithoutMultus":                    "basic false, page false",
-		"TestPodsOnTheUnderlayReachEverything": "basic true, page false",
-		"TestExamplesDoWhatTheySay":            "basic false, page true",
+		"TestWithoutMultus":                    "basic false",
+		"TestPodsOnTheUnderlayReachEverything": "basic true",
 		"TestMain":                             "",
 	} {
 		if kinds[name] != want {

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -13,8 +15,14 @@ type change struct {
 	base string
 	// files are the changed files, without pages.
 	files []string
-	// packages are those of the main module with a changed file, such as ./lease.
+	// packages are those of the main module with a changed file, such as ./lease. Those with the most come first.
 	packages []string
+}
+
+// isPage reports whether a file is a page of the manual, or one of its pictures.
+func isPage(file string) bool {
+	isData := strings.Contains(file, "testdata/") && path.Base(file) != "README.md"
+	return !isData && (strings.HasSuffix(file, ".md") || strings.HasPrefix(file, "docs/pictures/"))
 }
 
 // readChange compares a checkout with a revision, which may be empty (see findBase).
@@ -51,17 +59,17 @@ func findBase(ctx context.Context, dir, revision string) (string, error) {
 	return strings.TrimSpace(commit), err
 }
 
-// touched returns the packages of some files. A file in a folder without tests, such as testdata, counts for
-// the nearest package above it.
-func touched(packages, files []string) (some []string) {
+// touched returns the packages of some files, those with the most files first. A file in a folder without tests,
+// such as testdata, counts for the nearest package above it.
+func touched(packages, files []string) []string {
+	counts := map[string]int{}
 	for _, file := range files {
 		for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
 			if slices.Contains(packages, "./"+dir) {
-				some = append(some, "./"+dir)
+				counts["./"+dir]++
 				break
 			}
 		}
 	}
-	slices.Sort(some)
-	return slices.Compact(some)
+	return slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
 }

@@ -21,8 +21,6 @@ first second pages:
 	@test ! -e build/break-$@
 skipping:
 	@echo '{"Action":"skip","Package":"p","Test":"TestA"}' >$(RESULTS)/a.json
-editing:
-	@echo more >>code.go
 hanging:
 	@echo begun; tail -f /dev/null
 `
@@ -32,7 +30,7 @@ func newCheckout(t *testing.T) *checkout {
 	t.Setenv("GIT_CONFIG_SYSTEM", os.DevNull)
 	c := &checkout{T: t}
 	c.soak = soak{runner: &runner{dir: t.TempDir(), out: &c.printed}, ledger: ledger(filepath.Join(t.TempDir(), "state", "soak"))}
-	c.has(makes("first", "first"), makes("second", "second").onCluster(), makes("pages", "pages").withPages())
+	c.has(makes("first", "first"), makes("second", "second").onCluster(), makes("pages", "pages"))
 	c.git("init", "--quiet")
 	for file, text := range map[string]string{
 		"Makefile": makefile, ".gitignore": "/build/", "code.go": "package code", "docs/page.md": "# Page", "build/made": "",

@@ -11,10 +11,8 @@ import (
 
 // record is the result of one part of the soak.
 type record struct {
-	Part   string `json:"part"`
-	Commit string `json:"commit"`
-	// Inputs is a hash of the files on which the result depends.
-	Inputs  string `json:"inputs"`
+	Part    string `json:"part"`
+	Commit  commit `json:"commit"`
 	Seconds int    `json:"seconds"`
 	Passed  int    `json:"passed"`
 	Failed  int    `json:"failed"`

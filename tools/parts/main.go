@@ -3,8 +3,8 @@
 //
 //	parts test                        the checks for every commit (make test)
 //	parts [-base REV] ci              those, the linters, and more for what differs from REV (make ci)
-//	parts [-for 2h] soak [PART...]    each part of the soak that has not passed on this tree (make soak)
-//	parts status                      which parts of the soak have passed on this tree (make soak-status)
+//	parts [-for 2h] soak [PART...]    each part of the soak that has not passed on this commit (make soak)
+//	parts status                      which parts of the soak have passed on this commit (make soak-status)
 //	parts list                        the names of the soak's parts, as a JSON array
 //
 // The command runs at the top of the tree. Each part leaves its output and results in build/test/PART.

@@ -13,19 +13,11 @@ type part struct {
 	make []string
 	// usesCluster is set if the part needs the kind cluster. For any other part, the cluster is paused.
 	usesCluster bool
-	// readsPages is set if the part compares pages with the product, so that a changed page voids its result.
-	readsPages bool
-	// tests has the directories whose tests the part runs, so that a changed test elsewhere leaves its result valid.
-	// A name that ends with a slash includes the directories below it, and "./" stands for all.
-	tests []string
 }
 
 func makes(name string, args ...string) part { return part{name: name, make: args} }
 
 func (p part) onCluster() part { p.usesCluster = true; return p }
-func (p part) withPages() part { p.readsPages = true; return p }
-
-func (p part) withTests(dirs ...string) part { p.tests = dirs; return p }
 
 func namesOf(parts []part) (names []string) {
 	for _, p := range parts {
@@ -57,18 +49,31 @@ func testPlan() plan {
 	}
 }
 
-// ciPlan has the parts of testPlan, the demo, and those that look closer at a change.
+// ciPlan has the parts of testPlan, the demo, and those that look closer at a change. What a change adds has a
+// limit, however large the change is.
 func ciPlan(c change) plan {
 	p, base := testPlan(), "BASE="+c.base
 	p.front[0].make = append(p.front[0].make, "EXTRA=80s", base)
 	p.front = append(slices.Insert(p.front, 0, makes("demo", "demo").onCluster()),
-		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")))
+		makes("race", "race", "SHORT=yes", "PACKAGES="+strings.Join(racePackages(c), " ")))
 	p.beside = append(p.beside, makes("verify", "verify"), makes("model", "model", "SHORT=yes"))
 	if slices.ContainsFunc(c.files, affectsLinks) {
 		// A guest's clock counts instructions, so it can run in the background.
 		p.beside = append(p.beside, makes("kernels", "kernels", "SHORT=yes"))
 	}
 	return p
+}
+
+// mostRacePackages is how many packages of a change CI tests with the race detector. The soak tests all.
+const mostRacePackages = 3
+
+// racePackages returns the protocol, the journal, and the product's other packages with the most changed files.
+func racePackages(c change) []string {
+	others := slices.DeleteFunc(slices.Clone(c.packages), func(p string) bool {
+		top, _, _ := strings.Cut(strings.TrimPrefix(p, "./"), "/")
+		return p == "./agent/journal" || !slices.Contains([]string{"agent", "cmd", "cni", "crds", "internal"}, top)
+	})
+	return append([]string{"./lease/...", "./agent/journal"}, others[:min(len(others), mostRacePackages)]...)
 }
 
 // affectsLinks reports whether a file is part of the plugins, of the rendering of networks, or of their tests in guests.
@@ -81,36 +86,34 @@ func affectsLinks(file string) bool {
 // other part. The seed is where the searches begin.
 func soakParts(seed uint32) []part {
 	from := fmt.Sprint("FROM=", seed)
-	product := []string{"agent/", "cmd/", "cni/", "crds/", "internal/", "lease/"}
 	parts := []part{
-		makes("verify", "verify").withTests("./").withPages(),
-		makes("packages", "packages").withTests("./").withPages(),
-		makes("race", "race", "LONG=yes").withTests("./"),
-		makes("shuffle", "shuffle", "RUNS=2").withTests("./"),
-		makes("counts", "counts").withTests("agent/node", "cmd/holdfast-cni", "internal/controller/"),
+		makes("verify", "verify"),
+		makes("packages", "packages"),
+		makes("race", "race", "LONG=yes"),
+		makes("shuffle", "shuffle", "RUNS=2"),
+		makes("counts", "counts"),
 		makes("regression", "regression"),
-		makes("sim", "sim", "SEEDS=1000", from).withTests("agent/node"),
+		makes("sim", "sim", "SEEDS=1000", from),
 		makes("model", "model"),
-		makes("fuzz", "fuzz", "TIME=20s").withTests(product...),
+		makes("fuzz", "fuzz", "TIME=20s"),
 		makes("crash", "crash", "MINUTES=4", from),
-		makes("kernels", "kernels").withTests("e2e/kernels", "cni/ifacer"),
-		makes("kernels-plugins", "kernels-plugins").withTests("cmd/holdfast-cni", "cni/detect", "cni/ifacer"),
-		makes("mutants", "mutants").withTests(append(product, "mutants")...),
-		makes("judge", "judge").withTests("agent/node"),
+		makes("kernels", "kernels"),
+		makes("kernels-plugins", "kernels-plugins"),
+		makes("mutants", "mutants"),
+		makes("judge", "judge"),
+		makes("demo", "demo-test").onCluster(),
 	}
-	parts = append(parts, makes("demo", "demo-test").onCluster().withTests("kind/test"))
-	for _, share := range shares(6) {
-		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster().withTests("e2e"))
+	for _, share := range shares(7) {
+		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster())
 	}
 	neighbours := func(name, selection string) part {
-		return makes("neighbours-"+name, "neighbours", selection).onCluster().withTests("e2e/neighbours")
+		return makes("neighbours-"+name, "neighbours", selection).onCluster()
 	}
 	return append(parts,
-		makes("e2e-pages", "e2e", "SHARE=pages").onCluster().withTests("e2e").withPages(),
 		makes("conformance-default", "conformance", "NETWORK=default").onCluster(),
 		makes("conformance-underlay", "conformance", "NETWORK=underlay").onCluster(),
-		makes("kind-test", "kind-test").onCluster().withTests("kind/test"),
-		makes("manual", "manual").onCluster().withTests("kind/test").withPages(),
+		makes("kind-test", "kind-test").onCluster(),
+		makes("manual", "manual").onCluster(),
 		neighbours("oldest", "RUN=OldestKubernetes"),
 		neighbours("newest", "RUN=NewestKubernetes"),
 		neighbours("argocd", "RUN=ArgoCD"),

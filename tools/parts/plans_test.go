@@ -2,8 +2,6 @@ package main
 
 import (
 	"os"
-	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,10 +30,20 @@ func TestCIHasAllOfTestAndTheRaceDetectorForTheChange(t *testing.T) {
 	for _, p := range ciPlan(change{base: "b", packages: []string{"./cni"}}).all() {
 		ci = append(ci, strings.Join(p.make, " "))
 	}
-	for _, p := range append(testPlan().all(), makes("", "verify"), makes("", "race", "PACKAGES=./lease/... ./agent/journal ./cni")) {
+	for _, p := range append(testPlan().all(), makes("", "verify"), makes("", "race", "SHORT=yes", "PACKAGES=./lease/... ./agent/journal ./cni")) {
 		if want := strings.Join(p.make, " "); !slices.ContainsFunc(ci, func(has string) bool { return strings.HasPrefix(has, want) }) {
 			t.Errorf("CI has %q, and not %q", ci, want)
 		}
+	}
+}
+
+func TestLargeChangeAddsOnlyItsMostChangedProductPackagesToTheRaceDetector(t *testing.T) {
+	packages := strings.Fields("./agent ./agent/journal ./cmd/a ./cni ./docs ./internal/z ./lease")
+	files := strings.Fields(`agent/a agent/journal/a agent/journal/b cmd/a/a cni/a cni/b docs/a docs/b internal/z/a internal/z/b
+		internal/z/testdata/c lease/a lease/b`)
+	got := strings.Join(racePackages(change{packages: touched(packages, files)}), " ")
+	if want := "./lease/... ./agent/journal ./internal/z ./cni ./agent"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
@@ -59,6 +67,22 @@ func recipesOfMakefile(t *testing.T) map[string]string {
 	return recipes
 }
 
+func TestHelpBeginsWithTenTargetsAndListsEachOnce(t *testing.T) {
+	help, err := output(t.Context(), "../..", "make", "--no-print-directory", "help")
+	if err != nil {
+		t.Fatal(err)
+	}
+	daily, _, _ := strings.Cut(help, "\n\n")
+	if n := len(regexp.MustCompile(`(?m)^  make \S+ +\S`).FindAllString(daily, -1)); n != 10 {
+		t.Errorf("the help begins with %d described targets:\n%s", n, daily)
+	}
+	for _, target := range []string{"unit", "soak"} {
+		if n := strings.Count(help, "  make "+target+" "); n != 1 {
+			t.Errorf("the help lists %s %d times", target, n)
+		}
+	}
+}
+
 // A target that writes results is a check.
 func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 	recipes := recipesOfMakefile(t)
@@ -78,45 +102,6 @@ func TestSoakHasEveryCheckOfTheMakefile(t *testing.T) {
 			t.Errorf("the soak lacks make %s", target)
 		}
 	}
-}
-
-func TestPartsReadTheTestsThatTheyRun(t *testing.T) {
-	for _, p := range soakParts(0) {
-		for _, dir := range testsRunBy(t, p) {
-			if !p.reads(path.Join(dir, "some_test.go")) {
-				t.Errorf("%s runs the tests of %s, and would keep its result when they change", p.name, dir)
-			}
-		}
-	}
-}
-
-// testsRunBy returns the directories that a part's recipe, or a planted bug for it, names in a call of go test.
-func testsRunBy(t *testing.T, p part) (dirs []string) {
-	text := "go test " + strings.Join(testsOfPlantedBugs(t), " ")
-	if p.make[0] != "mutants" {
-		text = strings.ReplaceAll(recipesOfMakefile(t)[p.make[0]], "cd kind/test && ", "go test ./kind/test ")
-	}
-	for _, call := range regexp.MustCompile(`(?:go test|gotestsum|GOTESTSUM|IN_GUEST).*`).FindAllString(text, -1) {
-		for _, named := range regexp.MustCompile(` \./([a-z][a-z0-9/-]*)`).FindAllStringSubmatch(call, -1) {
-			dirs = append(dirs, named[1])
-		}
-	}
-	return dirs
-}
-
-func testsOfPlantedBugs(t *testing.T) (lines []string) {
-	patches, err := filepath.Glob("../../mutants/*.patch")
-	if err != nil || len(patches) == 0 {
-		t.Fatalf("%d planted bugs: %v", len(patches), err)
-	}
-	for _, patch := range patches {
-		text, err := os.ReadFile(patch)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines = append(lines, regexp.MustCompile(`(?m)^Tests:.*`).FindAllString(string(text), -1)...)
-	}
-	return lines
 }
 
 func TestChangeHasThePackagesOfTheLastCommitThatChangedMoreThanPages(t *testing.T) {

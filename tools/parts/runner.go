@@ -127,7 +127,7 @@ func (r *runner) make(ctx context.Context, p part, out io.Writer, command []stri
 // withoutSelections removes the variables that select what a target checks. Only the plan sets them, or a part
 // could pass on less than it stands for.
 func withoutSelections(env []string) []string {
-	selections := strings.Fields(`MAKEFLAGS MAKEOVERRIDES MFLAGS BASE EXTRA FOCUS FORBID FROM LONG MINUTES MOST NETWORK ONLY PACKAGES
+	selections := strings.Fields(`MAKEFLAGS MAKEOVERRIDES MFLAGS BASE EXTRA FOCUS FORBID FROM LONG MINUTES MODE NETWORK ONLY PACKAGES
 		RUN RUNS SEED SEEDS SHARE SHORT SKIP SUITES TIME`)
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")

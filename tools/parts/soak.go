@@ -21,28 +21,15 @@ type soak struct {
 	parts  func(seed uint32) []part
 }
 
-// standing is what the ledger knows of a part.
+// standing is what the ledger knows of a part on one commit.
 type standing struct {
 	part
-	// last is the last record for this tree, or else for any tree. It is zero if the part has never ended.
-	last       record
-	isThisTree bool
+	// last is zero if the part has never ended on the commit.
+	last record
 }
 
-func (s standing) hasPassed() bool { return s.isThisTree && s.last.count().proves() }
-
-func standings(parts []part, t tree, records []record) (all []standing) {
-	for _, p := range parts {
-		s, inputs := standing{part: p}, t.inputsOf(p)
-		for _, r := range records {
-			if isThisTree := r.Inputs == inputs; r.Part == p.name && (isThisTree || !s.isThisTree) {
-				s.last, s.isThisTree = r, isThisTree
-			}
-		}
-		all = append(all, s)
-	}
-	return all
-}
+func (s standing) isOpen() bool    { return s.last == record{} }
+func (s standing) hasPassed() bool { return s.last.count().proves() }
 
 // due returns the parts to run: those with the given names, or else all that have not passed. A part that has
 // failed comes last, so that it keeps no other from its first turn.
@@ -60,7 +47,7 @@ func due(all []standing, names []string) (parts []part, err error) {
 	var failed []part
 	for _, s := range all {
 		switch {
-		case !s.isThisTree:
+		case s.isOpen():
 			parts = append(parts, s.part)
 		case !s.hasPassed():
 			failed = append(failed, s.part)
@@ -69,20 +56,32 @@ func due(all []standing, names []string) (parts []part, err error) {
 	return append(parts, failed...), nil
 }
 
-func (s *soak) read(ctx context.Context) (tree, []standing, error) {
-	t, err := readTree(ctx, s.dir)
-	if err != nil {
-		return t, nil, err
+// read returns the checkout's commit, and the standing of each part on it.
+func (s *soak) read(ctx context.Context) (head commit, all []standing, err error) {
+	if head, err = readHead(ctx, s.dir); err != nil {
+		return "", nil, err
 	}
 	records, err := s.ledger.read()
-	return t, standings(s.parts(t.seed()), t, records), err
+	last := map[string]record{}
+	for _, r := range records {
+		if r.Commit == head {
+			last[r.Part] = r
+		}
+	}
+	for _, p := range s.parts(head.seed()) {
+		all = append(all, standing{p, last[p.name]})
+	}
+	return head, all, err
 }
 
 // run runs the parts that are due, and begins none after limit, unless that is 0. It fails unless all of them
 // have passed.
 func (s *soak) run(ctx context.Context, names []string, limit time.Duration) error {
 	began := time.Now()
-	t, all, err := s.read(ctx)
+	if err := checkCommitted(ctx, s.dir); err != nil {
+		return err
+	}
+	head, all, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -93,7 +92,7 @@ func (s *soak) run(ctx context.Context, names []string, limit time.Duration) err
 	var ended []ending
 	for _, p := range parts {
 		ended = append(ended, s.runInFront(ctx, p))
-		if err = s.record(ctx, t, p, ended[len(ended)-1]); err != nil || limit != 0 && time.Since(began) > limit {
+		if err = s.record(ctx, head, ended[len(ended)-1]); err != nil || limit != 0 && time.Since(began) > limit {
 			break
 		}
 	}
@@ -108,47 +107,38 @@ func (s *soak) run(ctx context.Context, names []string, limit time.Duration) err
 	return errors.Join(err, s.status(ctx))
 }
 
-// record adds the result of a part to the ledger, unless the result says nothing about the tree.
-func (s *soak) record(ctx context.Context, t tree, p part, e ending) error {
+// record adds the result of a part to the ledger, unless the part was interrupted.
+func (s *soak) record(ctx context.Context, head commit, e ending) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s was interrupted, and has no result", p.name)
-	}
-	now, err := readTree(ctx, s.dir)
-	if err != nil {
-		return err
-	}
-	if now.inputsOf(p) != t.inputsOf(p) {
-		return fmt.Errorf("files have changed since the soak began, so %s has no result", p.name)
+		return fmt.Errorf("%s was interrupted, and has no result", e.part)
 	}
 	c := e.count()
-	return s.ledger.add(record{
-		Part: p.name, Commit: now.commit, Inputs: t.inputsOf(p), Seconds: int(e.took.Seconds()), Passed: c.passed, Failed: c.failed, Skipped: c.skipped,
-	})
+	return s.ledger.add(record{Part: e.part, Commit: head, Seconds: int(e.took.Seconds()), Passed: c.passed, Failed: c.failed, Skipped: c.skipped})
 }
 
-// status prints which parts have passed on this tree.
+// status prints which parts have passed on the checkout's commit.
 func (s *soak) status(ctx context.Context) error {
-	t, all, err := s.read(ctx)
+	head, all, err := s.read(ctx)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(s.out, "\n==> The soak of %s\n", t.commit)
+	fmt.Fprintf(s.out, "\n==> The soak of %.8s\n", head)
 	return printStandings(s.out, all)
 }
 
 func printStandings(out io.Writer, all []standing) error {
 	table, passed := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), 0
-	fmt.Fprintln(table, "PART\tON THIS TREE\tLAST RUN")
+	fmt.Fprintln(table, "PART\tSTATE\tLAST RUN")
 	for _, s := range all {
 		state := "open"
 		if s.hasPassed() {
 			state, passed = "passed", passed+1
-		} else if s.isThisTree {
+		} else if !s.isOpen() {
 			state = "FAILED"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\n", s.name, state, describe(s.last))
 	}
-	fmt.Fprintf(table, "%d of %d parts have passed on this tree.\n", passed, len(all))
+	fmt.Fprintf(table, "%d of %d parts have passed on this commit.\n", passed, len(all))
 	return table.Flush()
 }
 
@@ -157,7 +147,7 @@ func describe(r record) string {
 		return "none"
 	}
 	took := time.Duration(r.Seconds) * time.Second
-	facts := []string{fmt.Sprintf("%5s at %s: %s", clock(took), r.Commit, r.count())}
+	facts := []string{fmt.Sprintf("%5s: %s", clock(took), r.count())}
 	if took > partLimit {
 		facts = append(facts, "split it, because it took more than "+clock(partLimit))
 	}

@@ -26,7 +26,7 @@ func TestSoakGoesOnWhereItStopped(t *testing.T) {
 		t.Errorf("a soak without time ends with %v", err)
 	}
 	c.noted("build/made", "first")
-	c.says("first passed 0:0", "at "+c.git("rev-parse", "--short=8", "HEAD")+": 1 passed", "second open none", "1 of 3 parts have passed")
+	c.says("first passed 0:0", "The soak of "+c.git("rev-parse", "HEAD")[:8], ": 1 passed", "second open none", "1 of 3 parts have passed")
 	c.soaks("second pages", true)
 	c.soaks("", true)
 	c.says("3 of 3 parts have passed")
@@ -42,64 +42,36 @@ func TestFailedPartStopsNoOtherAndIsRepeatedLast(t *testing.T) {
 	c.soaks("pages first", true)
 }
 
-func TestChangedPageOrTestVoidsOnlyThePartsThatReadIt(t *testing.T) {
+func TestResultsAndSeedsBelongToACommitInEveryClone(t *testing.T) {
 	c := newCheckout(t)
-	c.has(makes("first", "first").withTests("lease/", "mutants"), makes("second", "second").withTests("e2e"), makes("pages", "pages").withTests("./").withPages())
+	seeds, parts := map[uint32]bool{}, c.parts
+	c.parts = func(seed uint32) []part { seeds[seed] = true; return parts(seed) }
 	c.soaks("first second pages", true)
-	for _, step := range []struct{ file, made string }{
-		{"docs/page.md", "pages"},
-		{"docs/pictures/new.svg", "pages"},
-		{"code.go", "first second pages"},
-		{"docs/pages_test.go", "pages"},
-		{"lease/claim_test.go", "first pages"},
-		{"lease/pool/pool_test.go", "first pages"},
-		{"leases/other_test.go", "pages"},
-		{"mutants/bug.patch", "first pages"},
-		{"e2e/scenario_test.go", "second pages"},
-		{"e2e/kernels/bond_test.go", "pages"},
-		{"e2e/cluster/cluster.go", "first second pages"},
-		{"e2e/testdata/change.patch", "first second pages"},
-		{"testdata/golden.md", "first second pages"},
-	} {
-		c.write(step.file, "changed")
-		c.soaks(step.made, true)
-		c.commit()
-		c.soaks("", true) // A commit changes no file.
-	}
-}
-
-func TestChangedTestHasToPassTheSameSeeds(t *testing.T) {
-	c := newCheckout(t)
-	seed := func() uint32 {
-		now, err := readTree(t.Context(), c.dir)
-		c.must(err)
-		return now.seed()
-	}
-	for file, isNew := range map[string]bool{"code_test.go": false, "docs/page.md": false, "code.go": true} {
-		before := seed()
-		c.write(file, "changed")
-		if after := seed(); (after != before) != isNew {
-			t.Errorf("a change of %s turns the seed %d into %d", file, before, after)
-		}
-	}
-}
-
-func TestResultsHoldForAnotherCloneAndAfterARevert(t *testing.T) {
-	c := newCheckout(t)
-	c.soaks("first second pages", true)
-	c.write("code.go", "changed")
-	c.write("build/break-first", "")
-	c.soaks("first", false, "first")
 	clone := t.TempDir()
 	c.git("clone", "--quiet", ".", clone)
+	c.write("docs/page.md", "changed")
+	c.commit()
+	c.write("build/break-first", "")
+	c.soaks("first second pages", false)
 	c.dir = clone
 	c.printed.Reset()
 	c.must(c.status(t.Context()))
 	c.says("3 of 3 parts have passed")
+	if len(seeds) != 2 {
+		t.Errorf("two commits have the seeds %v", seeds)
+	}
+}
+
+func TestSoakRefusesChangesThatAreNotCommitted(t *testing.T) {
+	for _, file := range []string{"code.go", "new.go"} {
+		c := newCheckout(t)
+		c.write(file, "changed")
+		c.soaks("", false)
+	}
 }
 
 func TestPartThatProvesNothingHasNotPassed(t *testing.T) {
-	for target, says := range map[string]string{"skipping": "only FAILED", "editing": "only open", "missing": "only FAILED"} {
+	for target, says := range map[string]string{"skipping": "only FAILED", "missing": "only FAILED"} {
 		c := newCheckout(t)
 		c.has(makes("only", target))
 		c.soaks("", false)
