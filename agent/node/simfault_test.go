@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -24,6 +25,17 @@ const (
 // suffers reports whether a run has a trouble now.
 func (h *sim) suffers(t simTrouble) bool { return h.trouble == t || h.mode == modeAny && h.rate > 0 }
 
+// rateOf returns how many of a hundred such calls meet a fault.
+func (h *sim) rateOf(c simCall) int {
+	switch {
+	case h.mode == modeAny, h.trouble == troubleRequests && c.stage != stageDisk:
+		return h.rate
+	case h.trouble == troubleDisk && c.stage == stageDisk && c.who == h.victim.running.Load():
+		return 50
+	}
+	return 0
+}
+
 // singleFaults returns the faults that a run may have. While the time is not right for one, it does nothing, and writes
 // no line of the history.
 func (h *sim) singleFaults() []simAction {
@@ -32,17 +44,18 @@ func (h *sim) singleFaults() []simAction {
 		return simAction{name: string(t), weight: weight, do: func() { h.beginTrouble(t) }}
 	}
 	all := []simAction{
-		trouble(troubleRequests, 4), trouble(troubleDisk, 1), trouble(troubleDels, 1), trouble(troubleCaches, 1),
+		trouble(troubleRequests, 4), trouble(troubleDels, 1), trouble(troubleCaches, 1),
+		{name: string(troubleDisk), weight: 2, do: h.failDisk},
 		{name: "ADD given up", weight: 1, do: h.giveUp},
 		{name: "late ADD", weight: 1, do: h.lateAdd},
-		{name: "delete by force", weight: 1, do: h.deleteByForce},
+		{name: "delete by force", weight: 2, do: h.deleteByForceAndAsk, prepare: h.runStatelessPod},
 		{name: "endpoint deleted", weight: 2, do: h.deleteEndpoint},
 		{name: "agent crash", weight: 2, do: onVictim(h.crash)},
 		{name: "pause", weight: 1, do: h.pauseSome},
 		{name: "journal lost", weight: 2, do: onVictim(h.loseJournal)},
 		{name: "disk replaced", weight: 1, do: onVictim(h.loseDisk)},
 		{name: "Node deleted", weight: 1, do: onVictim(h.deleteNode)},
-		{name: "Node recreated", weight: 2, do: h.recreateNode},
+		{name: "Node recreated", weight: 2, do: h.recreateNode, prepare: h.runStatelessPod},
 		{name: "node cut off", weight: 1, do: func() { h.startPodsInOutage(onVictim(h.cutOff)) }},
 		{name: "API server away", weight: 2, do: func() { h.startPodsInOutage(h.loseAPIServer) }},
 		{name: "API server set back", weight: 3, do: h.restoreEtcd},
@@ -103,7 +116,7 @@ func (h *sim) loseDisk(n *simNode) {
 // recreateNode deletes the Node of a machine whose pods run on. Its kubelet registers again before the pods are
 // collected. Their addresses are recorded: one that only a journal knows is lost with it.
 func (h *sim) recreateNode() {
-	p := h.some(func(p *simPod) bool { return p.sandbox.whole(p) && !p.leaving && h.isAtWork(p.node) })
+	p := h.some(func(p *simPod) bool { return !p.sticky() && p.sandbox.whole(p) && !p.leaving && h.isAtWork(p.node) })
 	if p == nil {
 		return
 	}
@@ -112,7 +125,42 @@ func (h *sim) recreateNode() {
 	h.logf("Node %s is deleted under its pods", n.name)
 	h.touched.journals[n] = true
 	h.api.Remove("nodes", n.name)
-	h.registerBeforeItsAgentNotices(n)
+	if h.registerBeforeItsAgentNotices(n); h.random.IntN(2) == 0 {
+		h.calmly(func() { h.pause(h.config.HoldDown.Duration + time.Minute) })
+	}
+}
+
+// failDisk lets the victim's disk fail just when a pod starts there.
+func (h *sim) failDisk() {
+	if p := h.some(func(p *simPod) bool { return h.due(p) && !p.leaving && h.isAtWork(p.node) }); p != nil {
+		h.victim = p.node
+		h.beginTrouble(troubleDisk)
+		h.lookAfter(p)
+	}
+}
+
+// deleteByForceAndAsk deletes a pod by force. Some minutes later its containers still run, and another pod asks for its address.
+func (h *sim) deleteByForceAndAsk() {
+	before := len(h.left)
+	if h.deleteByForce(); len(h.left) == before {
+		return
+	}
+	l := h.left[before]
+	n, addrs := l.pod.node, l.sandbox.addrs[simFirst]
+	if len(addrs) == 0 || !slices.Contains(h.addressesOf([]string{"four"}, n), addrs[0]) {
+		return
+	}
+	h.calmly(func() {
+		h.created++
+		rival := h.createStatic(fmt.Sprint("one-", h.created), addrs[0])
+		h.bind(rival, n)
+		for range 3 {
+			h.allOf(n)
+			h.pause(2 * time.Minute)
+		}
+		h.allOf(n)
+		h.lookAfter(rival)
+	})
 }
 
 // deleteSomeBlock deletes a block while no call is under way.
@@ -150,8 +198,11 @@ func (h *sim) replacePod(p *simPod) {
 	}
 }
 
+// runStatelessPod starts a stateless pod with one address, in place of those that wait.
 func (h *sim) runStatelessPod() {
-	h.createStateless()
+	h.evictAll(func(p *simPod) bool { return !p.sticky() && !p.sandbox.whole(p) })
+	h.created++
+	h.createPod(simNamespace, fmt.Sprint("one-", h.created), inNet(false))
 	h.replacePods()
 	h.round()
 }

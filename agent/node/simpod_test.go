@@ -145,7 +145,7 @@ func (h *sim) statelessPods() (n int) {
 }
 
 func (h *sim) createStateless() {
-	if h.statelessPods() == simStateless {
+	if h.statelessPods() >= simStateless {
 		return
 	}
 	h.created++

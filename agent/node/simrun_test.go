@@ -349,15 +349,15 @@ func (h *sim) pass(g *simGate) {
 	case g.Call.stage == stageDisk && g.Call.who.dead.Load():
 		v.disk = []leasetest.DiskFault{leasetest.CrashUnsynced, leasetest.CrashSynced}[h.random.IntN(2)]
 	case g.Call.stage == stageEvents:
-		if v.oneEvent = h.random.IntN(3) == 0; h.random.IntN(500) < h.rate && h.suffers(troubleRequests) {
+		if v.oneEvent = h.random.IntN(3) == 0; h.random.IntN(500) < h.rateOf(g.Call) {
 			v.fault = oneOf(h, faultBroken, faultExpired)
 			h.count(v.fault.String())
 		}
-	case h.random.IntN(100) >= h.rate:
-	case g.Call.stage == stageDisk && h.suffers(troubleDisk) && (h.mode == modeAny || g.Call.who == h.victim.running.Load()):
+	case h.random.IntN(100) >= h.rateOf(g.Call):
+	case g.Call.stage == stageDisk:
 		v.disk = []leasetest.DiskFault{leasetest.Unsynced, leasetest.SyncedFailed}[h.random.IntN(2)]
 		h.count([]string{"", "disk write failed", "disk write stored and failed"}[v.disk])
-	case g.Call.stage == stageRequest && h.suffers(troubleRequests):
+	case g.Call.stage == stageRequest:
 		v.fault = []simFault{
 			faultConflict, fault429, fault500, fault504, faultLost, faultAnswerLost, faultLate, faultLate,
 		}[h.random.IntN(8)]

@@ -16,7 +16,7 @@ import (
 
 // choose creates a pod that asks for a static address.
 func (h *sim) choose() {
-	if h.statelessPods() == simStateless {
+	if h.statelessPods() >= simStateless {
 		return
 	}
 	h.created++
