@@ -77,4 +77,4 @@ func (r *report) ipamGuards() (guards []goal) {
 	return guards
 }
 
-const guardAlone, guardAtOnce = 1.9, 2.4
+const guardAlone, guardAtOnce = 2.0, 2.5
