@@ -126,6 +126,11 @@ func (a *Agent) hasInterfaceUsedAddress(owner lease.Owner, addr netip.Addr) bool
 // address follows its network if the pod's interfaces have changed since the request.
 func (x *addition) isRequestForInterface(request *renumber.Request) bool {
 	k := selection.KeptAddress{Addr: request.Address, Interface: request.Interface, Network: selection.NetworkConfig{Name: request.Network}}
+	for _, a := range x.listed {
+		if a.Addr == request.Address { // A network may keep its name on another link.
+			k.Network.Link = selection.DecodeKept(lease.Kept{Detail: a.Detail}, selection.Kept).Network.Link
+		}
+	}
 	v := selection.NewHeir(&x.given, &selection.SelectedPools{}).Judge(k)
 	if request.Interface == x.q.Interface && !selection.KnownAndDifferent(request.Network, x.q.Network) {
 		return v.Loss == "" // Otherwise the interface has left the network for which the request names a pool.

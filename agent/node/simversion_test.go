@@ -145,6 +145,15 @@ func TestScenarioOfAddressesThatAPodGivesUp(t *testing.T) {
 				h.runOn("b", p)
 				h.expect(netip.MustParsePrefix(simStorage().subnet).Contains(p.addresses()[0]), "the pod has an address of its new network")
 			}},
+		"RequestToRenumberDoesNotFollowANetworkToAnotherLink": {plays: simFeatures{networks: true}, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage()})
+			h.runOn("a", p)
+			h.renumberAll(p, "backup")
+			p.set.template = simTemplate{simFirst: simRewired()}
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(netip.MustParsePrefix(simRewired().subnet).Contains(p.addresses()[0]), "the pod has an address of the new subnet")
+		}},
 		"AddressOfALANIsReplacedInTheRoutedNetwork": {script: func(h *sim) {
 			both := simNetwork{"net", "", "10.0.0.0/8", "storage", ""}
 			p := h.createWeb(simTemplate{simFirst: both})
