@@ -108,7 +108,7 @@ race: test-programs ## the tests of packages with the race detector, which needs
 
 # One process for each core plays runs.
 .PHONY: sim
-sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history; FORBID=name fails the seeds that need this exception)
+sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history; MODE=one or any, else both; FORBID=name fails the seeds that need this allowance)
 	@mkdir -p $(RESULTS)
 	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -toolexec $(CURDIR)/tools/fixed-runtime -vet=off -count 1 -timeout 0 -run '^(TestSimulation$(if $(SEED)$(FORBID),,|TestSeedIsTheSameRunEachTime))$$' ./agent/node
 

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"fmt"
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 
@@ -21,6 +23,7 @@ func (h *sim) everydayActions() []simAction {
 		{name: "misspell pools", weight: 2, do: h.misspellPools, prepare: h.runDualStackPod},
 		{name: "edit IPv6 pool", weight: 3, do: h.editPoolOfDualStackPod, prepare: h.runDualStackPod},
 		{name: "restore backup", weight: 3, do: h.restoreBackup},
+		{name: "take a range over", weight: 1, do: h.takeRangeOver},
 		{name: "upgrade", weight: 1, do: h.upgrade},
 		{name: "remove node", weight: 1, do: func() { h.replace(h.node()) }},
 		{name: "power cut", weight: 1, do: h.cutPower},
@@ -172,6 +175,44 @@ func (h *sim) restoreBackup() {
 	h.scale(s, s.start, s.replicas+1)
 }
 
+// newTinyNetwork creates a pool of one address, and returns its network.
+func (h *sim) newTinyNetwork(addr netip.Addr) simNetwork {
+	name := fmt.Sprint("tiny-", h.created)
+	n := simNetwork{name, "ens0", netip.PrefixFrom(addr, 24).Masked().String(), name, ""}
+	h.putPool(name, n.subnet, addr.String())
+	return n
+}
+
+// unusedAddress returns an address in a subnet that no pool has had.
+func (h *sim) unusedAddress() netip.Addr {
+	h.created++
+	return netip.AddrFrom4([4]byte{10, byte(100 + h.created/256), byte(h.created), 1})
+}
+
+// bindNewPod creates a stateless pod in a network, on a node.
+func (h *sim) bindNewPod(network simNetwork, n *simNode) *simPod {
+	h.created++
+	p := h.createPod(simNamespace, fmt.Sprint("one-", h.created), simTemplate{simFirst: network})
+	h.bind(p, n)
+	return p
+}
+
+// takeRangeOver creates a pool with the address of another IPAM's pod. At once, a pod asks for an address of that pool.
+func (h *sim) takeRangeOver() {
+	n := h.node()
+	if len(h.strangers) > 0 || !h.isAtWork(n) || n.cut() || h.away.Load() || h.isRecovering() {
+		return
+	}
+	h.count("range taken over")
+	addr := h.unusedAddress()
+	h.addStranger("victim", addr, false)
+	p := h.bindNewPod(h.newTinyNetwork(addr), n)
+	for _, w := range n.agent.watchers {
+		w.hear(h.api, math.MaxInt)
+	}
+	h.lookAfter(p)
+}
+
 // upgrade replaces a controller, and the agents one after the other.
 func (h *sim) upgrade() {
 	h.count("upgrade")
@@ -181,7 +222,7 @@ func (h *sim) upgrade() {
 
 // upgradeNextAgent ends an old agent when it is idle, and all others run.
 func (h *sim) upgradeNextAgent() {
-	if len(h.upgrades) == 0 || slices.ContainsFunc(h.nodes, func(n *simNode) bool { return !h.isAtWork(n) }) {
+	if len(h.upgrades) == 0 || !h.areAllAtWork() {
 		return
 	}
 	if n := h.upgrades[0]; !slices.ContainsFunc(h.ops, func(op *simOp) bool { return op.process == n.agent.process }) {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -59,11 +60,14 @@ func (h *sim) singleFaults() []simAction {
 		{name: "node cut off", weight: 1, do: func() { h.startPodsInOutage(onVictim(h.cutOff)) }},
 		{name: "API server away", weight: 2, do: func() { h.startPodsInOutage(h.loseAPIServer) }},
 		{name: "API server set back", weight: 3, do: h.restoreEtcd},
+		{name: "API server set back under rivals", weight: 2, do: h.restoreEtcdUnderRivals},
 		{name: "block deleted", weight: 1, do: h.deleteSomeBlock},
 		{name: "controller crash", weight: 1, do: func() { h.crashController(h.someController()) }},
 		{name: "controllers down", weight: 1, do: h.loseControllers},
 		{name: "second leader", weight: 1, do: h.expireLeaseEarly},
 		{name: "watch lags", weight: 2, do: h.holdWatch},
+		{name: "agent hears late of a lease", weight: 2, do: h.hearLateOfLease},
+		{name: "agent hears late of a move", weight: 2, do: h.hearLateOfMove},
 	}
 	add := func(plays bool, a simAction) {
 		if a.weight = 4; plays {
@@ -106,6 +110,10 @@ func (h *sim) calmly(do func()) {
 // isAtWork reports whether a node has a Node that is in service, and an agent that has started.
 func (h *sim) isAtWork(n *simNode) bool { return n.fit(h) && n.agent != nil && n.agent.started }
 
+func (h *sim) areAllAtWork() bool {
+	return !slices.ContainsFunc(h.nodes, func(n *simNode) bool { return !h.isAtWork(n) })
+}
+
 // loseDisk brings a machine back with an empty disk.
 func (h *sim) loseDisk(n *simNode) {
 	if h.powerOff(n); n.off {
@@ -130,13 +138,127 @@ func (h *sim) recreateNode() {
 	}
 }
 
-// failDisk lets the victim's disk fail just when a pod starts there.
+// failDisk lets the victim's disk fail just when pods start there.
 func (h *sim) failDisk() {
-	if p := h.some(func(p *simPod) bool { return h.due(p) && !p.leaving && h.isAtWork(p.node) }); p != nil {
-		h.victim = p.node
-		h.beginTrouble(troubleDisk)
+	if !h.isAtWork(h.victim) {
+		return
+	}
+	h.beginTrouble(troubleDisk)
+	for range 3 {
+		p := h.bindNewPod(simWide(), h.victim)
+		h.victim.agent.pods.hear(h.api, math.MaxInt)
 		h.lookAfter(p)
 	}
+}
+
+// startDespiteLag sends the ADD of a pod whose agent has all but its blocks in its caches, and has prepared nothing.
+func (h *sim) startDespiteLag(p *simPod) {
+	if h.beatAll(); h.pods[p.name] == p && h.due(p) && h.isAtWork(p.node) {
+		for _, w := range p.node.agent.watchers {
+			if w.name() != "ipblocks" {
+				w.hear(h.api, math.MaxInt)
+			}
+		}
+		h.lookAfter(p)
+		h.drain()
+	}
+}
+
+func (h *sim) hearOfAllButBlocks(n *simNode) {
+	h.beatAll()
+	for i := 0; n.agent != nil && i < len(n.agent.watchers); i++ {
+		if w := n.agent.watchers[i]; w.name() != "ipblocks" {
+			w.hear(h.api, math.MaxInt)
+			h.notify(n, w)
+			h.drain()
+		}
+	}
+}
+
+// hearLateOfLease lets the victim lease an address and yield it. Only then does its watch report the lease, and the next
+// pod comes.
+func (h *sim) hearLateOfLease() {
+	n := h.victim
+	if !h.areAllAtWork() {
+		return
+	}
+	h.calmly(func() {
+		network := h.newTinyNetwork(h.unusedAddress())
+		h.pause(simControllerDelay)
+		h.allOf(n)
+		first := h.bindNewPod(network, n)
+		h.startDespiteLag(first)
+		h.endPod(first)
+		for range 3 {
+			h.pause(time.Minute)
+			h.hearOfAllButBlocks(n)
+			h.upkeep(n)
+			h.drain()
+		}
+		if !h.isAtWork(n) {
+			return
+		}
+		blocks := n.agent.watchers[len(n.agent.watchers)-1]
+		for blocks.behind(h.api) > 0 && !blocks.waits() {
+			blocks.hear(h.api, 1)
+		}
+		h.notify(n, blocks)
+		h.drain()
+		h.startDespiteLag(h.bindNewPod(network, n))
+	})
+}
+
+// hearLateOfMove moves a StatefulSet's pod away from the victim, scales it away, and lets another pod get its address. It
+// comes back before the victim has heard of all that.
+func (h *sim) hearLateOfMove() {
+	n, other, s := h.victim, h.node(), h.someSet()
+	if n == other || !h.areAllAtWork() || !h.hasOwnTemplate(s) || s.operator {
+		return
+	}
+	h.calmly(func() {
+		network, was := h.newTinyNetwork(h.unusedAddress()), s.template
+		h.pause(simControllerDelay)
+		s.template, s.retention = simTemplate{"net1": network}, ""
+		name := fmt.Sprint(s.name, "-", simReplicas)
+		startOn := func(n *simNode) {
+			h.scale(s, simReplicas, 1)
+			h.endPod(h.pods[name])
+			p := h.member(s, simReplicas)
+			p.set = s
+			h.create(p)
+			h.bind(p, n)
+			h.startDespiteLag(p)
+		}
+		startOn(n)
+		startOn(other)
+		h.scale(s, 0, 0)
+		h.endPod(h.pods[name])
+		for range 3 {
+			h.beatAll() // An agent that is late with that reads its blocks again.
+			h.pause(30 * time.Second)
+			h.allOf(other)
+		}
+		h.startDespiteLag(h.bindNewPod(network, other))
+		startOn(n)
+		s.template = was
+		h.scale(s, 0, 2)
+	})
+}
+
+// endPod ends a pod, which may be nil or gone, and sends the DELs of the agents that run.
+func (h *sim) endPod(p *simPod) {
+	if p == nil || h.pods[p.name] != p {
+		return
+	}
+	if h.leave(p); p.node == nil {
+		return
+	}
+	h.kill(p)
+	for i := len(h.dels) - 1; i >= 0; i-- {
+		h.deliver(i)
+	}
+	h.drain()
+	h.gone(p)
 }
 
 // deleteByForceAndAsk deletes a pod by force. Some minutes later its containers still run, and another pod asks for its address.
@@ -161,6 +283,48 @@ func (h *sim) deleteByForceAndAsk() {
 		h.allOf(n)
 		h.lookAfter(rival)
 	})
+}
+
+// restoreEtcdUnderRivals restores a snapshot in which two pods wait for one address. One has got it since, and its
+// agent is the last to start anew.
+func (h *sim) restoreEtcdUnderRivals() {
+	slow, fast := h.victim, h.node()
+	if slow == fast || !h.areAllAtWork() {
+		return
+	}
+	var snapshot uint64
+	var rival *simPod
+	h.calmly(func() {
+		network := h.newTinyNetwork(h.unusedAddress())
+		h.pause(simControllerDelay)
+		first := h.bindNewPod(network, slow)
+		rival, snapshot = h.bindNewPod(network, fast), h.api.Version()
+		h.allOf(slow)
+		h.lookAfter(first)
+		h.drain()
+		h.pause(2 * simControllerDelay)
+	})
+	if !h.isSound(snapshot) {
+		return
+	}
+	h.restoreEtcdTo(snapshot)
+	h.crash(slow)
+	for range 15 {
+		h.restartAgents()
+		if h.pods[rival.name] == rival && h.due(rival) && h.isAtWork(fast) {
+			h.lookAfter(rival)
+		}
+		h.passCallsOfAgents()
+		h.flow(time.Second)
+	}
+	h.boot(slow)
+}
+
+// passCallsOfAgents lets their calls go on until all wait for a timer.
+func (h *sim) passCallsOfAgents() {
+	for gates := h.ready(false); len(gates) > 0; gates = h.ready(false) {
+		h.pass(gates[0])
+	}
 }
 
 // deleteSomeBlock deletes a block while no call is under way.

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -23,14 +22,7 @@ func (h *sim) startPodsInOutage(begin func()) {
 	if !h.isAtWork(n) {
 		return
 	}
-	create := func() *simPod {
-		h.created++
-		p := &simPod{name: fmt.Sprint("wide-", h.created), v4: true}
-		p.attach(simTemplate{simFirst: simWide()})
-		h.create(p)
-		h.bind(p, n)
-		return p
-	}
+	create := func() *simPod { return h.bindNewPod(simWide(), n) }
 	var pods []*simPod
 	h.calmly(func() {
 		first := create()

@@ -44,7 +44,11 @@ func (h *sim) requestSomeRenumbering() {
 	}
 	e := oneOf(h, kept...)
 	for _, a := range oneOf(h, e.Addresses, []lease.EndpointAddress{oneOf(h, e.Addresses...)}) {
-		h.requestRenumbering(&e, a, map[string]string{simNet().pool4: oneOf(h, "", "", "overlapping")}[poolsOf(a.Addr)])
+		other := map[string]string{simNet().pool4: "overlapping", "storage": "backup"}[poolsOf(a.Addr)]
+		if h.random.IntN(3) > 0 || other == "backup" && !h.plays.networks {
+			other = ""
+		}
+		h.requestRenumbering(&e, a, other)
 	}
 	if p := h.pods[e.Pod]; p != nil && p.sandbox.whole(p) && !p.leaving && h.random.IntN(3) > 0 {
 		h.leave(p)

@@ -148,12 +148,11 @@ func (h *sim) forgetPinsOfAbsentPods() {
 // another IPAM are the same. Holdfast had been installed by then.
 func (h *sim) isSound(then uint64) bool {
 	old, pods := h.api.At("nodes", then), h.api.At("pods", then)
-	strangers := 0
-	for _, pod := range pods {
-		if isStranger(pod.GetName()) {
-			strangers++
-		}
-	}
+	maps.DeleteFunc(pods, func(_ string, pod memapi.Object) bool { return !isStranger(pod.GetName()) })
+	hasSameStrangers := len(pods) == len(h.strangers) && !slices.ContainsFunc(h.strangers, func(s *simStranger) bool {
+		key := s.namespace + "/" + s.name
+		return pods[key] == nil || pods[key].GetUID() != memapi.Get[memapi.Object](h.api, "pods", key).GetUID()
+	})
 	blocks := h.blocksByPrefix()
 	movedUnseen := func(n *simNode) bool {
 		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
@@ -161,7 +160,7 @@ func (h *sim) isSound(then uint64) bool {
 			return e.State == lease.Assigned && !e.Moved && !b.LeasedTo(n.uid(h)).Has(lease.Offset(e.Addr))
 		})
 	}
-	return h.wasRenewedSince(then) && strangers == len(h.strangers) && !slices.ContainsFunc(h.nodes, movedUnseen) && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+	return h.wasRenewedSince(then) && hasSameStrangers && !slices.ContainsFunc(h.nodes, movedUnseen) && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 		o, _ := old[n.name].(*corev1.Node)
 		return o == nil || string(o.UID) != n.uid(h) || len(o.Spec.Taints) > 0 ||
 			h.outlived(n) || n.off || n.cut() || n.fresh || n.agent == nil || !n.agent.started || n.agent.process.paused || n.agent.node.UID != n.uid(h)
