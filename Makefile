@@ -253,6 +253,10 @@ generate: ## API types to deepcopy, CRDs, the chart's copy of them, and the manu
 	cp crds/yaml/*.yaml charts/holdfast/crds/
 	go -C tools run ./reference ../charts/holdfast/values.yaml ../crds/yaml ../docs
 
+.PHONY: pictures
+pictures: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/kubectl ## the manual's pictures of kubectl holdfast show, from its output beside real agents
+	@PICTURES=$(CURDIR)/docs/pictures NO_COLOR= go test -count 1 -v -run '^TestPictures$$' ./cmd/kubectl-holdfast/internal/command
+
 .PHONY: align
 align: ## one version of each library in all Go modules of this repository: the highest that one of them has
 	@go -C tools run ./align -w ..

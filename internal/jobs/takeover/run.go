@@ -31,9 +31,22 @@ type Options struct {
 // writes a report to out on what works as before, what differs and what is not supported. It is idempotent,
 // and returns the exit code of `holdfast takeover`.
 func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error) {
+	report, err := Prepare(ctx, o, func(string) {})
+	if report != nil {
+		err = errors.Join(err, report.Write(out, o.JSON))
+	}
+	if err != nil {
+		return ExitReviewIncomplete, err
+	}
+	return report.ExitCode(), nil
+}
+
+// Prepare is Run without the output. It tells step what it begins next. If a change has failed, it returns both a report
+// and an error.
+func Prepare(ctx context.Context, o Options, step func(text string)) (*Report, error) {
 	review, change := ReviewSwitchToHoldfast, PrepareSwitchToHoldfast
 	if o.Back && o.DropUnknownFields {
-		return ExitReviewIncomplete, errors.New("--drop-unknown-fields is for the switch to Holdfast, and --back replaces no CRD: leave one of them out")
+		return nil, errors.New("--drop-unknown-fields is for the switch to Holdfast, and --back replaces no CRD: leave one of them out")
 	}
 	if o.Back {
 		review, change = ReviewReturnToSpiderpool, PrepareReturnToSpiderpool
@@ -42,23 +55,26 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 	api.WarningHandler = rest.NoWarnings{} // Every SpiderEndpoint would repeat the same warning.
 	settings, err := ReadSubnetSettings(o.Values)
 	if err != nil {
-		return ExitReviewIncomplete, err
+		return nil, err
 	}
+	step("Reading the cluster")
 	found, err := ReadCluster(ctx, api)
 	if err != nil {
-		return ExitReviewIncomplete, err
+		return nil, err
 	}
 	found.Settings, found.DropsUnknownFields = settings, o.DropUnknownFields
 	values, err := reviewValuesOfRun(o, found)
 	if err != nil {
-		return ExitReviewIncomplete, err
+		return nil, err
 	}
 	before, defaults := review(found), reviewPrunedDefaults(found)
 	var failed error
 	if !o.DryRun && len(found.Unread) == 0 {
+		step("Changing CRDs and objects")
 		failed = change(ctx, api, found) // The report still says what was changed before a failure.
+		step("Reading the cluster again")
 		if found, err = ReadCluster(ctx, api); err != nil {
-			return ExitReviewIncomplete, errors.Join(failed, err)
+			return nil, errors.Join(failed, err)
 		}
 		found.Settings, found.DropsUnknownFields = settings, o.DropUnknownFields
 	}
@@ -66,10 +82,8 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 	// The second review no longer sees the defaults that the new CRDs have pruned.
 	defaults = slices.DeleteFunc(defaults, func(f Finding) bool { return o.Back || slices.Contains(after, f) })
 	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), defaults, after, values), Unread: found.Unread}
-	if err := errors.Join(failed, report.Write(out, o.JSON)); err != nil {
-		return ExitReviewIncomplete, err
-	}
-	return report.ExitCode(), nil
+	report.sort()
+	return &report, failed
 }
 
 // reviewValuesOfRun returns the findings about the values that the file sets, and about those that it leaves to the chart.

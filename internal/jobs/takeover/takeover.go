@@ -87,12 +87,16 @@ func (r *Report) ExitCode() int {
 	return ExitReady
 }
 
-// Write writes the report to out, as a table or as JSON.
-func (r *Report) Write(out io.Writer, asJSON bool) error {
+func (r *Report) sort() {
 	order := []FindingCategory{FindingResolved, FindingNeedsAction, FindingUnsupported, FindingWorksDifferently, FindingWorksAsBefore}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		return cmp.Compare(slices.Index(order, a.Result), slices.Index(order, b.Result))
 	})
+}
+
+// Write writes the report to out, as a table or as JSON.
+func (r *Report) Write(out io.Writer, asJSON bool) error {
+	r.sort()
 	if asJSON {
 		e := json.NewEncoder(out)
 		e.SetIndent("", "  ")

@@ -39,7 +39,9 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 			if err != nil {
 				return &exitError{exitIncomplete, err}
 			}
-			return s.printAuditResult(auditCluster(cmd.Context(), r, lasting))
+			var result clusterAuditResult
+			s.withProgress(func(step func(string)) { result = auditCluster(cmd.Context(), r, lasting, step) })
+			return s.printAuditResult(result)
 		},
 	}
 	s.addOutputFlags(cmd)
@@ -68,10 +70,12 @@ type clusterAuditResult struct {
 	isPartial bool
 }
 
-func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Duration) clusterAuditResult {
+func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Duration, step func(string)) clusterAuditResult {
 	result := clusterAuditResult{Findings: []auditFinding{}, Unread: []string{}}
+	step("Reading the records of the cluster and its nodes")
 	violations := audit.FindPersistentViolations(ctx, snapshotsToConfirmViolation, minViolationAge/(snapshotsToConfirmViolation-1), func(ctx context.Context) audit.Snapshot {
 		taken := r.Again().ReadForAudit(ctx)
+		defer step("Comparing them, and waiting whether a difference lasts")
 		assigned := 0
 		for _, n := range taken.Nodes {
 			assigned += len(n.Journal)
@@ -106,14 +110,14 @@ func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 			return err
 		}
 	} else if len(result.Unread) == 0 && result.isPartial {
-		fmt.Fprintf(s.Out, "the records that you may read agree: %s\n", result.summary)
+		s.out.Line(fmt.Sprintf("the records that you may read agree: %s", result.summary))
 	} else if len(result.Unread) == 0 {
-		fmt.Fprintf(s.Out, "all records agree: %s\n", result.summary)
+		s.out.Line(fmt.Sprintf("all records agree: %s", result.summary))
 	}
-	printMissingRecordWarnings(s.ErrOut, result.Notes)
+	s.printNotes(result.Notes)
 	switch {
 	case len(result.Unread) > 0:
-		printMissingRecordWarnings(s.ErrOut, result.Unread)
+		s.printNotes(result.Unread)
 		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
 	case len(result.Findings) > 0:
 		return &exitError{code: exitFailed}

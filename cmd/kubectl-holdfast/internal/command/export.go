@@ -35,7 +35,7 @@ func (s *cliSession) newExportCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			notes, err := s.writeExport(cmd.Context(), format, moved)
 			for _, text := range notes {
-				fmt.Fprintln(s.ErrOut, "note: "+replaceControlChars(text))
+				s.printLabelled("note", text)
 			}
 			return err
 		},
@@ -74,16 +74,16 @@ func (s *cliSession) writeExport(ctx context.Context, format string, moved bool)
 	case err != nil:
 		return nil, err
 	case format == "csv":
-		return objects.WriteCSV(s.Out)
+		return objects.WriteCSV(s.out)
 	case namespace != "" && !objects.HasNamespace(namespace):
 		return nil, fmt.Errorf("there is no namespace %s: name another with -n, or type -A for all", namespace)
 	case format == "reservation":
-		return nil, objects.WriteReservations(s.Out, namespace)
+		return nil, objects.WriteReservations(s.out, namespace)
 	case moved:
 		if notes, err = objects.LimitToMoved(namespace); err != nil {
 			return nil, err
 		}
 	}
-	more, err := objects.WriteManifests(s.Out)
+	more, err := objects.WriteManifests(s.out)
 	return append(notes, more...), err
 }

@@ -16,8 +16,9 @@ import (
 func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 	count := 3
 	cmd := &cobra.Command{
-		Use:   "free POOL | subnet/NAME",
-		Short: "Show the free addresses of a pool or subnet, and how the others are used",
+		Use:    "free POOL | subnet/NAME",
+		Hidden: true, // `show pool/NAME` says the same to people.
+		Short:  "Show the free addresses of a pool or subnet, and how the others are used",
 		Long: "Show addresses of a pool that a pod on any node could get now, and how the others are used. Nodes hold some\n" +
 			"addresses for their next pods, and give them up when the pool is exhausted.\n" +
 			"For a subnet, show addresses that are in no pool, and that a new pool could get.",
@@ -53,7 +54,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 			if err := s.printInOutputFormat(poolUsageOutput(found.UsageOfPool(pool, count))); err != nil {
 				return err
 			}
-			printMissingRecordWarnings(s.ErrOut, found.Warnings)
+			s.printNotes(found.Warnings)
 			return nil
 		},
 	}
@@ -65,7 +66,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 // poolUsageOutput builds the output of `kubectl holdfast free`. Each row counts the pool's addresses in one
 // state, such as free, held or assigned.
 func poolUsageOutput(r inventory.PoolUsage) commandOutput {
-	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
+	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE", tone: toneOfState}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {
 		a.names = append(a.names, addr.String())
 	}
@@ -85,23 +86,23 @@ func (s *cliSession) showAllPools(ctx context.Context, r *reader.Reader) error {
 	if err != nil {
 		return err
 	}
-	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	defer s.printNotes(found.Warnings)
 	states := []inventory.AddressState{inventory.Free, inventory.HeldByNode, inventory.AssignedToPod, inventory.KeptForOwnersNextPod}
 	a := commandOutput{kind: "PoolList", items: "pools", columns: []tableColumn{{name: "POOL"}, {name: "SIZE"}}}
 	for _, state := range states {
 		a.columns = append(a.columns, tableColumn{name: strings.ToUpper(string(state))})
 	}
-	all := []inventory.PoolUsage{}
-	for _, pool := range found.Pools {
-		usage, counts, size := found.UsageOfPool(pool, 0), map[inventory.AddressState]int64{}, int64(0)
+	all := found.UsageOfPools(found.Pools, 0)
+	for _, usage := range all {
+		counts, size := map[inventory.AddressState]int64{}, int64(0)
 		for _, use := range usage.Uses {
 			counts[use.State], size = counts[use.State]+use.Count, size+use.Count
 		}
-		row := []string{pool.Name, formatCount(size)}
+		row := []string{usage.Pool, formatCount(size)}
 		for _, state := range states {
 			row = append(row, formatCount(counts[state]))
 		}
-		all, a.names, a.rows = append(all, usage), append(a.names, "spiderippool/"+pool.Name), append(a.rows, row)
+		a.names, a.rows = append(a.names, "spiderippool/"+usage.Pool), append(a.rows, row)
 	}
 	a.fields = map[string]any{"pools": all}
 	return s.printInOutputFormat(a)

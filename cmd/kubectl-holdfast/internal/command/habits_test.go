@@ -167,7 +167,7 @@ func TestFlagsAndNamesOfKubectlWork(t *testing.T) {
 
 // A message that names a command of the plugin names one that exists, with its flags.
 func TestCommandsThatMessagesAndPagesNameExist(t *testing.T) {
-	root, found := newRootCommand("test", genericiooptions.NewTestIOStreamsDiscard()), 0
+	root, found := newSession(genericiooptions.NewTestIOStreamsDiscard()).newRootCommand("test"), 0
 	named := regexp.MustCompile(`kubectl holdfast ([a-z]+)((?: [^ "\x60|;\n]+)*)`)
 	comment := regexp.MustCompile(`(?m)^\s*//.*`)
 	for _, dir := range []string{"agent", "charts", "cmd", "cni", "docs", "examples", "internal", "README.md"} {

@@ -14,6 +14,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+func TestInterfacesOfAPodAreShownInTheirOrder(t *testing.T) {
+	c := newCluster(t, "order")
+	c.pool("order", v2beta1.IPPoolSpec{Subnet: "10.96.0.0/16", IPs: v2beta1.Ranges{"10.96.0.16-10.96.0.31"}})
+	api, err := store.New(c.config, nil)
+	c.must(err)
+	b, err := lease.NewBlock(netip.MustParsePrefix("10.96.0.16/28"))
+	c.must(err)
+	e := lease.Endpoint{Namespace: c.namespace, Pod: "web-0", PodUID: "gone", Node: "a", Sticky: true, OwnerKind: "StatefulSet", OwnerName: "web"}
+	for i, ifname := range []string{"net10", "lan", "net2", "eth0"} {
+		b.Hold(b.Addr(i), lease.Identity{Namespace: c.namespace, Pod: e.Pod, Interface: ifname})
+		detail, err := store.AddressConfig{Pool: "order", Prefix: netip.PrefixFrom(b.Addr(i), 16)}.Encode()
+		c.must(err)
+		e.Addresses = append(e.Addresses, lease.EndpointAddress{Interface: ifname, Addr: b.Addr(i), Detail: detail})
+	}
+	_, err = api.PutEndpoint(t.Context(), e)
+	c.must(err)
+	_, err = api.PutBlock(t.Context(), b)
+	c.must(err)
+	c.says("show pod/web-0 -o jsonpath={.addresses[*].interface}", 0, "eth0 lan net2 net10")
+}
+
 // No agent and no controller runs, so the records stay as they are written here.
 func TestReleaseDoesNotDependOnTheInterfaceOfAPin(t *testing.T) {
 	c := newCluster(t, "parked")

@@ -4,13 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/printers"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 )
 
 // outputAPIVersion is the apiVersion in JSON and YAML output. No API server serves this version.
@@ -34,6 +35,21 @@ type commandOutput struct {
 type tableColumn struct {
 	name string
 	wide bool
+	// tone chooses the colour of a cell on a terminal. It may be nil.
+	tone func(cell string) terminal.Tone
+}
+
+// toneOfVerdict knows the words of `status`, `try` and `takeover`.
+func toneOfVerdict(word string) terminal.Tone {
+	switch word {
+	case "ok", "done", "stays":
+		return terminal.Good
+	case "failing", "FAILS", "needed", "unsupported":
+		return terminal.Bad
+	case "unknown", "unread", "no ping", "differs":
+		return terminal.Warning
+	}
+	return 0
 }
 
 func (s *cliSession) addOutputFlags(cmd *cobra.Command) {
@@ -65,6 +81,18 @@ func (s *cliSession) objectPrinter() (printers.ResourcePrinter, error) {
 // printsTable reports whether the output format is a table.
 func (s *cliSession) printsTable() bool { return s.output == "" || s.output == "wide" }
 
+// fitsTerminal reports whether a person reads the default output. All other output is for scripts too, and has no colour.
+func (s *cliSession) fitsTerminal() bool { return s.out.IsTerminal && s.output == "" && !s.noHeaders }
+
+// withProgress shows the steps of long work, unless the log of requests shows them.
+func (s *cliSession) withProgress(work func(step func(text string))) {
+	if s.verbosity > 0 {
+		work(func(string) {})
+	} else {
+		s.errOut.Progress(work)
+	}
+}
+
 // printInOutputFormat writes a command's output in the format that the flag -o selects.
 func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	p, err := s.objectPrinter()
@@ -76,7 +104,7 @@ func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	}
 	if s.output == "name" {
 		for _, name := range a.names {
-			fmt.Fprintln(s.Out, replaceControlChars(name))
+			fmt.Fprintln(s.out, terminal.Plain(name))
 		}
 		return nil
 	}
@@ -88,8 +116,31 @@ func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	return s.printTable(a)
 }
 
+func (s *cliSession) printFittedTable(a commandOutput) {
+	var headers []string
+	rows := make([][]terminal.Span, len(a.rows))
+	for i, c := range a.columns {
+		if c.wide {
+			continue
+		}
+		headers = append(headers, c.name)
+		for n, row := range a.rows {
+			cell := terminal.Span{Text: row[i]}
+			if c.tone != nil {
+				cell.Tone = c.tone(row[i])
+			}
+			rows[n] = append(rows[n], cell)
+		}
+	}
+	s.out.Table(headers, rows)
+}
+
 func (s *cliSession) printTable(a commandOutput) error {
-	w, rows := printers.GetNewTabWriter(s.Out), a.rows
+	if s.fitsTerminal() {
+		s.printFittedTable(a)
+		return nil
+	}
+	w, rows := printers.GetNewTabWriter(s.out), a.rows
 	if !s.noHeaders {
 		var header []string
 		for _, c := range a.columns {
@@ -101,7 +152,7 @@ func (s *cliSession) printTable(a commandOutput) error {
 		var cells []string
 		for i, cell := range row {
 			if !a.columns[i].wide || s.output == "wide" {
-				cells = append(cells, replaceControlChars(cell))
+				cells = append(cells, terminal.Plain(cell))
 			}
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
@@ -129,7 +180,7 @@ func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) er
 		return err
 	}
 	object["apiVersion"], object["kind"] = outputAPIVersion, a.kind
-	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.Out)
+	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.out)
 }
 
 // replaceControlCharsInJSON replaces the control characters in every string of a decoded JSON value with
@@ -137,7 +188,7 @@ func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) er
 func replaceControlCharsInJSON(v any) any {
 	switch v := v.(type) {
 	case string:
-		return replaceControlChars(v)
+		return terminal.Plain(v)
 	case []any:
 		for i := range v {
 			v[i] = replaceControlCharsInJSON(v[i])
@@ -148,15 +199,4 @@ func replaceControlCharsInJSON(v any) any {
 		}
 	}
 	return v
-}
-
-// replaceControlChars replaces control characters and line breaks with spaces. In text from the cluster or
-// from a file, they could break a table or send commands to the terminal.
-func replaceControlChars(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == '\u2028' || r == '\u2029' {
-			return ' '
-		}
-		return r
-	}, text)
 }

@@ -17,8 +17,9 @@ const maxPoolPartsToList = 100_000
 func (s *cliSession) newPoolPartsCommand() *cobra.Command {
 	count := 0
 	cmd := &cobra.Command{
-		Use:   "parts [POOL...]",
-		Short: "Show the subnet and gateway of each node in pools with spec.perNode",
+		Use:    "parts [POOL...]",
+		Hidden: true, // `show pool/NAME` says the same to people.
+		Short:  "Show the subnet and gateway of each node in pools with spec.perNode",
 		Example: `  # The parts of the nodes that exist
   kubectl holdfast parts rail-1
   # The table for the switches of 1000 nodes, on all rails
@@ -36,7 +37,7 @@ func (s *cliSession) newPoolPartsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer printMissingRecordWarnings(s.ErrOut, faults)
+			defer s.printNotes(faults)
 			return s.printInOutputFormat(perNodePoolPartsOutput(parts))
 		},
 	}

@@ -92,9 +92,9 @@ func (s *cliSession) releaseAddress(ctx context.Context, addr netip.Addr, withOt
 	if dry.isSet() {
 		released += " (dry run)"
 	}
-	fmt.Fprintf(s.Out, "%s %s: %s\n", addr, released, replaceControlChars(plan.reason))
+	s.out.Line(fmt.Sprintf("%s %s: %s", addr, released, plan.reason))
 	for _, other := range plan.others {
-		fmt.Fprintf(s.Out, "%s %s with it\n", replaceControlChars(other), released)
+		s.out.Line(fmt.Sprintf("%s %s with it", other, released))
 	}
 	return nil
 }

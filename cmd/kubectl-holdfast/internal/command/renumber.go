@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -444,7 +445,11 @@ func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools 
 		lines = append(append(lines, "Nothing was restarted. To restart now, run each line when the pods of the line before are ready:"), restarts...)
 	}
 	for _, line := range lines {
-		fmt.Fprintln(s.Out, replaceControlChars(line))
+		if slices.Contains(restarts, line) { // A command stays whole, so that it can be copied.
+			fmt.Fprintln(s.out, terminal.Plain(line))
+		} else {
+			s.out.Line(line)
+		}
 	}
 	return nil
 }

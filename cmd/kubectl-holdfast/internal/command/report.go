@@ -44,12 +44,13 @@ func (s *cliSession) newBugReportCommand(version string) *cobra.Command {
 			if path == "" {
 				path = "holdfast-report-" + time.Now().Format("20060102-150405") + ".zip"
 			}
-			missing, err := writeBugReport(cmd.Context(), r, version, path)
+			var missing []string
+			s.withProgress(func(step func(string)) { missing, err = writeBugReport(cmd.Context(), r, version, path, step) })
 			if err != nil {
 				return err
 			}
-			printMissingRecordWarnings(s.ErrOut, missing)
-			fmt.Fprintln(s.Out, path)
+			s.printNotes(missing)
+			fmt.Fprintln(s.out, path)
 			return nil
 		},
 	}
@@ -59,7 +60,7 @@ func (s *cliSession) newBugReportCommand(version string) *cobra.Command {
 
 // writeBugReport writes a bug report as a ZIP file at path, and removes the file if it cannot be finished. The
 // result missing names the report's files that could not be fetched from the cluster.
-func writeBugReport(ctx context.Context, r *reader.Reader, version, path string) (missing []string, err error) {
+func writeBugReport(ctx context.Context, r *reader.Reader, version, path string, step func(string)) (missing []string, err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return nil, fmt.Errorf("%s exists already: name another file with --to", path)
@@ -68,14 +69,14 @@ func writeBugReport(ctx context.Context, r *reader.Reader, version, path string)
 		return nil, err
 	}
 	archive := zip.NewWriter(file)
-	missing, err = fillBugReportArchive(ctx, r, version, archive)
+	missing, err = fillBugReportArchive(ctx, r, version, archive, step)
 	if err = errors.Join(err, archive.Close(), file.Close()); err != nil {
 		return nil, errors.Join(err, os.Remove(path))
 	}
 	return missing, nil
 }
 
-func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer) (missing []string, err error) {
+func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer, step func(string)) (missing []string, err error) {
 	now := time.Now()
 	add := func(name string, content []byte) error {
 		w, err := archive.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: now})
@@ -85,8 +86,10 @@ func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string,
 		return err
 	}
 	checked := make(chan clusterAuditResult, 1)
-	go func() { checked <- auditCluster(ctx, r, bugReportAuditDuration) }()
+	go func() { checked <- auditCluster(ctx, r, bugReportAuditDuration, func(string) {}) }()
+	step("Collecting objects, journals and logs")
 	missing, err = r.CollectBugReport(ctx, add)
+	step("Comparing the records")
 	found := <-checked
 	text, errJSON := json.MarshalIndent(found, "", "  ")
 	if err = errors.Join(err, errJSON, add("check.json", text), add("version.txt", []byte("kubectl-holdfast "+version+"\n"))); err != nil {

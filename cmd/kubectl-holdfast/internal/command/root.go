@@ -22,6 +22,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 )
 
 // These are the exit codes. Only check, status and try use exitIncomplete: it means that they could not see all that
@@ -48,10 +49,11 @@ func (e *exitError) Error() string {
 
 // Run runs a command line, without the program's name, and returns the exit code.
 func Run(ctx context.Context, version string, args []string, streams genericiooptions.IOStreams) int {
-	errOut := &serialWriter{out: streams.ErrOut}
-	defer errOut.close()
-	streams.ErrOut = errOut
-	root := newRootCommand(version, streams)
+	s := newSession(streams)
+	serial := &serialWriter{out: streams.ErrOut}
+	defer serial.close()
+	s.errOut.Writer = serial
+	root := s.newRootCommand(version)
 	if slices.Equal(args, []string{"-v"}) { // Without a level, it is short for --version.
 		args = []string{"--version"}
 	}
@@ -61,7 +63,7 @@ func Run(ctx context.Context, version string, args []string, streams genericioop
 		return exitOK
 	}
 	if text := err.Error(); text != "" {
-		fmt.Fprintln(streams.ErrOut, "error: "+replaceControlChars(text))
+		s.errOut.Labelled(terminal.Span{Text: "error: ", Tone: terminal.Bad}, text)
 	}
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit.code
@@ -71,7 +73,8 @@ func Run(ctx context.Context, version string, args []string, streams genericioop
 
 // cliSession holds the streams and flags that all commands share.
 type cliSession struct {
-	genericiooptions.IOStreams
+	in            io.Reader
+	out, errOut   *terminal.Screen
 	flags         *genericclioptions.ConfigFlags
 	output        string
 	allNamespaces bool
@@ -79,8 +82,11 @@ type cliSession struct {
 	verbosity     int
 }
 
-func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.Command {
-	s := &cliSession{IOStreams: streams, flags: genericclioptions.NewConfigFlags(true)}
+func newSession(streams genericiooptions.IOStreams) *cliSession {
+	return &cliSession{in: streams.In, out: terminal.Open(streams.Out), errOut: terminal.Open(streams.ErrOut), flags: genericclioptions.NewConfigFlags(true)}
+}
+
+func (s *cliSession) newRootCommand(version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kubectl-holdfast",
 		Short: "Show which pods have which addresses, and why",
@@ -102,9 +108,10 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 			return unknownCommandError(cmd, args[0])
 		},
 	}
-	root.SetIn(streams.In)
-	root.SetOut(streams.Out)
-	root.SetErr(streams.ErrOut)
+	root.SetIn(s.in)
+	root.SetOut(s.out)
+	root.SetErr(s.errOut)
+	s.fitHelp(root)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
@@ -115,6 +122,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newRenumberCommand(), s.newExportCommand(),
 		s.newTakeoverCommand(), s.newBugReportCommand(version),
 	)
+	s.addSignposts(root)
 	return root
 }
 
@@ -123,7 +131,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 func (s *cliSession) prepare(cmd *cobra.Command, _ []string) error {
 	log := klog.Logger{}
 	if s.verbosity > 0 {
-		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(s.ErrOut)))
+		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(s.errOut)))
 	}
 	cmd.SetContext(klog.NewContext(cmd.Context(), log))
 	_, err := s.objectPrinter()
@@ -201,14 +209,17 @@ func (s *cliSession) selectedNamespace() (string, error) {
 	return namespace, err
 }
 
-// printMissingRecordWarnings prints the first few warnings about records that could not be read. It then
-// prints how many warnings it left out.
-func printMissingRecordWarnings(out io.Writer, warnings []string) {
+// printNotes prints the first few notes about records that could not be read, and counts the others.
+func (s *cliSession) printNotes(notes []string) {
 	const shown = 5
-	for _, text := range warnings[:min(len(warnings), shown)] {
-		fmt.Fprintln(out, "note: "+replaceControlChars(text))
+	if more := len(notes) - shown; more > 0 {
+		notes = append(notes[:shown:shown], fmt.Sprintf("and %d more parts are missing", more))
 	}
-	if more := len(warnings) - shown; more > 0 {
-		fmt.Fprintf(out, "note: and %d more parts are missing\n", more)
+	for _, text := range notes {
+		s.printLabelled("note", text)
 	}
+}
+
+func (s *cliSession) printLabelled(label, text string) {
+	s.errOut.Labelled(terminal.Span{Text: label + ": ", Tone: terminal.Warning}, text)
 }

@@ -20,14 +20,22 @@ import (
 
 func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	var withHistory bool
+	var count int
 	cmd := &cobra.Command{
-		Use:   "show ADDRESS | pod/NAME | sts/NAME | pool/NAME | subnet/NAME | node/NAME | pools | subnets",
-		Short: "Show which pod has an address, since when, and what keeps it",
-		Long: "Show which pod has an address, since when, on which node and interface, and what keeps it from other pods.\n" +
-			"For an address, also show the pods that had it before, as far as the agents remember them.\n" +
-			"For a pod, a workload, a pool or a node, show all of its addresses. For a subnet, show its pools and what is left.\n" +
-			"A name needs no kind if only one object has it.",
-		Example: `  # Who has this address, and who had it before?
+		Use:   "show [ADDRESS | CIDR | KIND/NAME | networks | subnets]",
+		Short: "Show all pools, or which pod has an address and what keeps it",
+		Long: "Without an argument, show each pool with its range and its use, and the pods that wait for their network.\n\n" +
+			"For an address, show which pod has it, since when, on which node and interface, what keeps it from other pods, and\n" +
+			"which pods had it before, as far as the agents remember them. For a CIDR, a pod, a workload, a pool or a node, show\n" +
+			"all of its addresses. On a terminal, a pool begins with a map, its free addresses and its parts. For a subnet, show its\n" +
+			"pools and what is left.\n\n" +
+			"The kinds are pod, sts, deployment and other workloads, vm, pool, subnet, network and node. A name needs no kind if\n" +
+			"only one object has it.",
+		Example: `  # Is a pool running out, and does a pod wait?
+  kubectl holdfast show
+  # A map of a pool, and what is free
+  kubectl holdfast show pool/office
+  # Who has this address, and who had it before?
   kubectl holdfast show 10.6.168.101
   # All addresses of a pod, also after it is gone, if its name keeps them
   kubectl holdfast show pod/web-0 -n shop
@@ -35,12 +43,23 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
   kubectl holdfast show subnet/lan
   # What a node holds for its next pods, in use and in cool-down, as JSON
   kubectl holdfast show node/worker-1 -o json`,
-		Args:              requireArgs(1, 1, "10.6.168.101"),
+		Args:              requireArgs(0, 1, "10.6.168.101"),
 		ValidArgsFunction: onlyFirst(s.completeSubject(append(workloadKinds(), pods, machines, pools, subnets, nodes), []string{pods, pools, subnets, nodes})),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return s.showArgument(cmd.Context(), withKindJoined(args)[0], withHistory && s.showsHistory())
+			if count < 0 || count > maxPoolPartsToList {
+				return fmt.Errorf("--count is %d: type a number up to %d", count, maxPoolPartsToList)
+			}
+			if len(args) > 0 {
+				return s.showArgument(cmd.Context(), withKindJoined(args)[0], withHistory && s.showsHistory(), count)
+			}
+			r, err := s.newClusterReader()
+			if err != nil {
+				return err
+			}
+			return s.showOverview(cmd.Context(), r)
 		},
 	}
+	cmd.Flags().IntVar(&count, "count", 0, "show so many free addresses of a pool, and so many of its parts, whether a node has them or not")
 	s.addOutputFlags(cmd)
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces")
 	cmd.Flags().BoolVar(&withHistory, "history", true, "ask every agent for the last holders of an address")
@@ -52,9 +71,9 @@ func (s *cliSession) showsHistory() bool {
 	return s.output != "name" && !s.noHeaders && !strings.HasPrefix(s.output, "custom-columns")
 }
 
-// showArgument answers `kubectl holdfast show`. The argument is an IP address, or the name of a pod, pool, subnet
-// or node. Only an address has a history.
-func (s *cliSession) showArgument(ctx context.Context, text string, withHistory bool) error {
+// showArgument answers `kubectl holdfast show`. The argument is an IP address, a CIDR, or the name of a pod, pool,
+// subnet, network or node. Only an address has a history.
+func (s *cliSession) showArgument(ctx context.Context, text string, withHistory bool, count int) error {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
 	workload, isWorkload := manifest.FindWorkloadKind(kind)
@@ -78,7 +97,10 @@ func (s *cliSession) showArgument(ctx context.Context, text string, withHistory 
 	}
 	var records *reader.AddressRecords
 	var history *inventory.AddressHistory
+	prefix, _ := netip.ParsePrefix(text)
 	switch {
+	case prefix.IsValid() && prefix == prefix.Masked() && !prefix.IsSingleIP(): // Anything else is an address as `ip addr` prints it.
+		return s.showPrefix(ctx, r, prefix)
 	case isAddr && withHistory:
 		records, history, err = findRecordsAndHistory(ctx, r, addr, namespace)
 	case isAddr:
@@ -87,12 +109,18 @@ func (s *cliSession) showArgument(ctx context.Context, text string, withHistory 
 		records, err = r.RecordsOfWorkload(ctx, workload, namespace, name)
 	case kind == pools && name == "":
 		return s.showAllPools(ctx, r)
+	case kind == pools:
+		return s.showPool(ctx, r, name, count)
+	case kind == networks:
+		return s.showNetworks(ctx, r, name)
 	case kind == "subnet" && name == "":
 		return s.showAllSubnets(ctx, r)
 	case kind == "subnet":
 		return s.showSubnet(ctx, r, name)
+	case kind == nodes:
+		records, err = r.RecordsOfNode(ctx, name)
 	default:
-		records, err = findRecordsByKindAndName(ctx, r, kind, namespace, name)
+		records, err = r.RecordsOfPod(ctx, namespace, name)
 	}
 	if errors.Is(err, errInNoPool) {
 		if subnet := r.FindSubnetOfAddress(ctx, addr); subnet != "" {
@@ -108,9 +136,9 @@ func (s *cliSession) showArgument(ctx context.Context, text string, withHistory 
 // printAddresses prints the addresses in the records, and their history, which may be nil.
 func (s *cliSession) printAddresses(found *reader.AddressRecords, history *inventory.AddressHistory) error {
 	if len(found.Addresses) == 0 && s.printsTable() {
-		fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
+		s.errOut.Line("No addresses are in use or held there.")
 		if o := found.Origin; o.Application != "" {
-			fmt.Fprintf(s.ErrOut, "It is the automatic pool of %s, from SpiderSubnet %s.\n", o.Application, o.Subnet)
+			s.errOut.Line(fmt.Sprintf("It is the automatic pool of %s, from SpiderSubnet %s.", o.Application, o.Subnet))
 		}
 	} else if err := s.printInOutputFormat(addressListOutput(found, history, time.Now())); err != nil {
 		return err
@@ -120,7 +148,7 @@ func (s *cliSession) printAddresses(found *reader.AddressRecords, history *inven
 			return err
 		}
 	}
-	printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	s.printNotes(found.Warnings)
 	return nil
 }
 
@@ -152,7 +180,7 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 	return records, nil
 }
 
-// canonicalKind maps kubectl's names and short names of a kind to "pod", "vm", "pool", "subnet" or "node". It
+// canonicalKind maps kubectl's names and short names of a kind to "pod", "vm", "pool", "subnet", "node" or "network". It
 // returns "" for other kinds.
 func canonicalKind(text string) string {
 	switch strings.ToLower(text) {
@@ -166,24 +194,15 @@ func canonicalKind(text string) string {
 		return "vm"
 	case "node", "nodes", "no":
 		return "node"
+	case "network", "networks", "net-attach-def", "network-attachment-definitions", "smc", "spidermultusconfigs":
+		return networks
 	}
 	return ""
 }
 
-func findRecordsByKindAndName(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.AddressRecords, error) {
-	switch kind {
-	case "pod", "vm":
-		return r.RecordsOfPod(ctx, namespace, name)
-	case "pool":
-		found, _, err := r.RecordsOfPool(ctx, name, true)
-		return found, err
-	}
-	return r.RecordsOfNode(ctx, name)
-}
-
 // findKindOfName returns the kind of the object that a word names. It fails if no such object exists, or if objects
-// of several kinds have the name. A subnet counts only if no pod, pool or node has its name, and the words "subnets"
-// and "pools" then give an empty name.
+// of several kinds have the name. A subnet counts only if no pod, pool or node has its name, and the words "subnets",
+// "pools" and "networks" then give an empty name.
 func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word string) (kind, name string, err error) {
 	kinds, err := r.KindsWithObjectNamed(ctx, namespace, word)
 	switch {
@@ -195,7 +214,7 @@ func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word strin
 		return "", "", fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], word, kinds[0], word)
 	case r.HasSubnet(ctx, word):
 		return "subnet", word, nil
-	case canonicalKind(word) == subnets, canonicalKind(word) == pools:
+	case canonicalKind(word) == subnets, canonicalKind(word) == pools, canonicalKind(word) == networks:
 		return canonicalKind(word), "", nil
 	case strings.Trim(word, "0123456789.") == "" || strings.Contains(word, ":"):
 		return "", "", fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", word)
@@ -218,7 +237,7 @@ func addressListOutput(records *reader.AddressRecords, history *inventory.Addres
 			inventory.Origin
 		}{addrs, history, records.Warnings, records.Origin},
 		columns: []tableColumn{
-			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
+			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE", tone: toneOfState}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},
 		},
 	}

@@ -59,17 +59,16 @@ func (s *cliSession) printHistoryTable(h *inventory.AddressHistory) error {
 			orNone(string(r.Reason)), orNone(r.Owner), r.PodUID,
 		})
 	}
-	fmt.Fprintln(s.Out)
+	fmt.Fprintln(s.out)
 	if len(holders) == 0 {
-		fmt.Fprintln(s.Out, "No agent remembers a pod with this address.")
+		s.out.Line("No agent remembers a pod with this address.")
 	} else if err := s.printInOutputFormat(table); err != nil {
 		return err
 	}
 	if more := len(h.Holders) - len(holders); more > 0 {
-		fmt.Fprintf(s.Out, "-o wide lists %d earlier holders.\n", more)
+		s.out.Line(fmt.Sprintf("-o wide lists %d earlier holders.", more))
 	}
-	fmt.Fprintf(s.Out, "%d of %d agents answered. Their history is complete since %s (limited by node %s).\n",
-		h.Answered, h.Agents, formatTime(h.CompleteSince), replaceControlChars(h.LimitedBy))
+	s.out.Line(fmt.Sprintf("%d of %d agents answered. Their history is complete since %s (limited by node %s).", h.Answered, h.Agents, formatTime(h.CompleteSince), h.LimitedBy))
 	return nil
 }
 

@@ -63,20 +63,31 @@ func (s *cliSession) newStatusCommand(version string) *cobra.Command {
 
 // awaitStatus reads the cluster until nothing fails, or the time is over. It also waits for an installation to begin, and for
 // an API server that is away.
-func (s *cliSession) awaitStatus(ctx context.Context, timeout time.Duration) (*health.Report, error) {
+func (s *cliSession) awaitStatus(ctx context.Context, timeout time.Duration) (report *health.Report, err error) {
 	r, err := s.newClusterReader()
 	if err != nil {
 		return nil, err
 	}
-	for end, lastSaid := time.Now().Add(timeout), ""; ; r = r.Again() {
+	if !s.errOut.IsTerminal { // A log gets each reason at once.
+		lastSaid := ""
+		return pollStatus(ctx, r, timeout, func(text string) {
+			if text != lastSaid {
+				s.errOut.Line(text)
+			}
+			lastSaid = text
+		})
+	}
+	s.withProgress(func(step func(string)) { report, err = pollStatus(ctx, r, timeout, step) })
+	return report, err
+}
+
+func pollStatus(ctx context.Context, r *reader.Reader, timeout time.Duration, step func(string)) (*health.Report, error) {
+	for end := time.Now().Add(timeout); ; r = r.Again() {
 		report, err := readStatus(ctx, r)
 		if works := err == nil && !report.Has(health.Failing); works || !time.Now().Before(end) {
 			return report, err
 		}
-		if reason := describeWait(report, err); reason != lastSaid {
-			fmt.Fprintln(s.ErrOut, "waiting: "+replaceControlChars(reason))
-			lastSaid = reason
-		}
+		step("waiting: " + describeWait(report, err))
 		if !clock.Sleep(ctx, min(statusPollInterval, time.Until(end)), nil) {
 			return nil, errors.New("the wait was interrupted")
 		}
@@ -113,7 +124,7 @@ func (s *cliSession) printStatus(report *health.Report, version string) error {
 			*health.Report
 			ClientVersion string `json:"clientVersion"`
 		}{report, version},
-		columns: []tableColumn{{name: "COMPONENT"}, {name: "STATUS"}, {name: "READY"}, {name: "VERSION"}, {name: "DETAIL"}},
+		columns: []tableColumn{{name: "COMPONENT"}, {name: "STATUS", tone: toneOfVerdict}, {name: "READY"}, {name: "VERSION"}, {name: "DETAIL"}},
 	}
 	for _, c := range report.Components {
 		ready := "-"
@@ -132,12 +143,12 @@ func (s *cliSession) printStatus(report *health.Report, version string) error {
 	if s.output != "wide" {
 		lacks = lacks[:min(len(lacks), maxLacksInTable)]
 	}
-	fmt.Fprintln(s.Out)
+	fmt.Fprintln(s.out)
 	for _, lack := range lacks {
-		printWrapped(s.Out, "", 2, lack.String())
+		s.out.Wrap("", 2, lack.String())
 	}
 	if more := len(report.Nodes) - len(lacks); more > 0 {
-		fmt.Fprintf(s.Out, "-o wide lists %d more.\n", more)
+		s.out.Line(fmt.Sprintf("-o wide lists %d more.", more))
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (s *cliSession) showSubnet(ctx context.Context, r *reader.Reader, name stri
 	if err != nil {
 		return err
 	}
-	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	defer s.printNotes(found.Warnings)
 	return s.printInOutputFormat(subnetOutput(found.DescribeSubnet(found.View, name, found.Addresses), found.Warnings))
 }
 
@@ -51,7 +51,7 @@ func (s *cliSession) showAllSubnets(ctx context.Context, r *reader.Reader) error
 	if err != nil {
 		return err
 	}
-	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	defer s.printNotes(found.Warnings)
 	a := commandOutput{kind: "SubnetList", items: "subnets", columns: []tableColumn{{name: "SUBNET"}, {name: "NETWORK"}, {name: "SIZE"}, {name: "IN POOLS"}, {name: "FREE"}}}
 	summaries := []inventory.SubnetSummary{}
 	for _, name := range slices.Sorted(maps.Keys(found.View.Subnets)) {
@@ -60,7 +60,7 @@ func (s *cliSession) showAllSubnets(ctx context.Context, r *reader.Reader) error
 		a.rows = append(a.rows, []string{name, sum.Network, formatCount(sum.Size), formatCount(sum.InPools), formatCount(sum.Free)})
 	}
 	if len(summaries) == 0 && s.printsTable() {
-		fmt.Fprintln(s.ErrOut, "There are no SpiderSubnets.")
+		s.errOut.Line("There are no SpiderSubnets.")
 		return nil
 	}
 	a.fields = map[string]any{"subnets": summaries}
@@ -73,7 +73,7 @@ func (s *cliSession) showFreeAddressesOfSubnet(ctx context.Context, r *reader.Re
 	if err != nil {
 		return err
 	}
-	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	defer s.printNotes(found.Warnings)
 	usage := found.UsageOfSubnet(new(found.View.Divide(name)), count)
 	a := poolUsageOutput(usage)
 	a.kind, a.fields = "SubnetRoom", map[string]any{"subnet": name, "free": usage.Free, "uses": usage.Uses}

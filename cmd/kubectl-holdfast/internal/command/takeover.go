@@ -1,7 +1,9 @@
 package command
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -63,5 +65,23 @@ func (s *cliSession) runTakeover(ctx context.Context, o takeover.Options, values
 	if o.API, err = s.restConfig(); err != nil {
 		return 0, err
 	}
-	return takeover.Run(ctx, o, s.Out)
+	var report *takeover.Report
+	s.withProgress(func(step func(string)) { report, err = takeover.Prepare(ctx, o, step) })
+	if report == nil {
+		return 0, err
+	}
+	if o.JSON || !s.out.IsTerminal {
+		return report.ExitCode(), errors.Join(err, report.Write(s.out, o.JSON))
+	}
+	a := commandOutput{columns: []tableColumn{{name: "RESULT", tone: toneOfVerdict}, {name: "OBJECT"}, {name: "FIELD"}, {name: "WHAT TO KNOW"}}}
+	for i, f := range report.Findings {
+		if i > 0 && f.Message == report.Findings[i-1].Message {
+			f.Message = "the same"
+		}
+		a.rows = append(a.rows, []string{string(f.Result), f.Object, cmp.Or(f.Field, "-"), f.Message})
+	}
+	for _, text := range report.Unread {
+		a.rows = append(a.rows, []string{"unread", "-", "-", text})
+	}
+	return report.ExitCode(), errors.Join(err, s.printTable(a))
 }

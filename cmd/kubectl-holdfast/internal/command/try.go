@@ -32,7 +32,7 @@ func (s *cliSession) newTryCommand() *cobra.Command {
   kubectl holdfast try lan
   # With a pool that the network does not name, on two nodes, as the second interface
   kubectl holdfast try kube-system/lan --pool databases --node worker-1,worker-2 --interface net1`,
-		Args:              requireArgs(1, 1, "NETWORK, a name from kubectl get network-attachment-definitions -A"),
+		Args:              requireArgs(1, 1, "NETWORK, a name from kubectl holdfast show networks"),
 		ValidArgsFunction: onlyFirst(s.completeNames(networks)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Network = args[0]
@@ -56,7 +56,7 @@ func (s *cliSession) newTryCommand() *cobra.Command {
 	flags.StringSliceVar(&o.Pools, "pool", nil, "the pools of the pods; by default those of the network, or of a pod in it")
 	flags.StringSliceVar(&o.Nodes, "node", nil, "the nodes to try; by default all")
 	flags.StringVarP(&selector, "selector", "l", "", "the labels of the nodes to try, such as rack=a")
-	flags.StringVar(&o.Interface, "interface", "", "eth0 or net1; by default eth0 if the network has the coordinator")
+	flags.StringVar(&o.Interface, "interface", "", "eth0 or net1; by default that of the namespace's pods in the network, or else eth0 if it has the coordinator")
 	flags.StringSliceVar(&o.PullSecrets, "image-pull-secret", nil, "Secrets of your namespace, if the registry of Holdfast's image needs a login")
 	flags.DurationVar(&o.StartTimeout, "pod-running-timeout", o.StartTimeout, "how long a pod may take to start")
 	completeFlag(cmd, "pool", s.completeNames(pools))
@@ -65,7 +65,7 @@ func (s *cliSession) newTryCommand() *cobra.Command {
 	return cmd
 }
 
-func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector string) (_ *trial.Report, err error) {
+func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector string) (report *trial.Report, err error) {
 	switch o.Selector, err = labels.Parse(selector); {
 	case err != nil:
 		return nil, fmt.Errorf("--selector is invalid: %w", err)
@@ -89,14 +89,19 @@ func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector str
 	if len(plan.Groups) > 1 {
 		groups = fmt.Sprintf(", on %d nodes at a time", len(plan.Groups[0]))
 	}
-	printWrapped(s.ErrOut, "", 2, fmt.Sprintf("Trying network %s as %s, with pool %s, in namespace %s%s.", plan.Network, plan.Interface, trial.JoinNames(plan.Pools), plan.Namespace, groups))
-	return trial.Run(ctx, r, plan)
+	s.errOut.Wrap("", 2, fmt.Sprintf("Trying network %s as %s, with pool %s, in namespace %s%s.", plan.Network, plan.Interface, trial.JoinNames(plan.Pools), plan.Namespace, groups))
+	if plan.IsInterfaceGuessed && plan.Interface == trial.FirstInterface {
+		s.errOut.Wrap("", 2, "If your pods will have it as a second interface, add --interface net1.")
+	}
+	s.withProgress(func(step func(string)) { report, err = trial.Run(ctx, r, plan, step) })
+	return report, err
 }
 
 func (s *cliSession) printTrial(report *trial.Report) error {
-	a := commandOutput{kind: "Trial", fields: report, items: "nodes", columns: []tableColumn{
-		{name: "NODE"}, {name: "LINK"}, {name: "ADDRESS"}, {name: "GATEWAY"}, {name: "OTHER NODE"}, {name: "OWN NODE"}, {name: "SERVICE"}, {name: "PACKET"},
-	}}
+	a := commandOutput{kind: "Trial", fields: report, items: "nodes"}
+	for _, name := range []string{"NODE", "LINK", "ADDRESS", "GATEWAY", "OTHER NODE", "OWN NODE", "SERVICE", "PACKET"} {
+		a.columns = append(a.columns, tableColumn{name: name, tone: toneOfVerdict})
+	}
 	for _, row := range report.Rows {
 		address, largest := "-", "-"
 		if row.Address.IsValid() {
@@ -114,15 +119,15 @@ func (s *cliSession) printTrial(report *trial.Report) error {
 		return err
 	}
 	if report.Move != nil {
-		fmt.Fprintln(s.Out)
-		printWrapped(s.Out, "", 2, report.Move.String())
+		fmt.Fprintln(s.out)
+		s.out.Wrap("", 2, report.Move.String())
 	}
 	for _, f := range report.Failures {
-		fmt.Fprintln(s.Out)
-		printWrapped(s.Out, "", 2, "On "+trial.JoinNames(f.Nodes)+", "+f.Problem+".")
+		fmt.Fprintln(s.out)
+		s.out.Wrap("", 2, "On "+trial.JoinNames(f.Nodes)+", "+f.Problem+".")
 		for _, line := range [][2]string{{"Likely cause: ", f.Cause}, {"Ask the network team: ", f.Ask}, {"To do: ", f.Do}} {
 			if line[1] != "" {
-				printWrapped(s.Out, "  ", 4, line[0]+line[1]+".")
+				s.out.Wrap("  ", 4, line[0]+line[1]+".")
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
-	files, warningsAsErrors := manifest.Sources{Stdin: s.In}, false
+	files, warningsAsErrors := manifest.Sources{Stdin: s.in}, false
 	cmd := &cobra.Command{
 		Use:   "why POD | KIND/NAME | -f FILE",
 		Short: "Show which pools a pod may use, in order, and why not others",

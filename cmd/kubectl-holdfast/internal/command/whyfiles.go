@@ -85,18 +85,18 @@ func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
 // printLines prints the first messages to the standard error, each after the label, and counts the others.
 func (s *cliSession) printLines(label string, messages []string) {
 	for _, text := range firstMessages(messages) {
-		fmt.Fprintf(s.ErrOut, "%s: %s\n", label, replaceControlChars(text))
+		s.printLabelled(label, text)
 	}
 }
 
-// printWrappedLines is like printLines, but keeps the lines of the default format within [lineWidth].
+// printWrappedLines is like printLines, but keeps the lines of the default format within a width in a pipe too.
 func (s *cliSession) printWrappedLines(label string, messages []string) {
-	if s.output != "" {
+	if s.output != "" || s.errOut.IsTerminal {
 		s.printLines(label, messages)
 		return
 	}
 	for _, text := range firstMessages(messages) {
-		printWrapped(s.ErrOut, label+": ", 2, text)
+		s.errOut.Wrap(label+": ", 2, text)
 	}
 }
 

@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -49,14 +49,14 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	addScheduling := func(isBlocked bool) {
 		for _, scheduling := range e.Scheduling {
 			if scheduling.Blocked == isBlocked {
-				paragraphs = append(paragraphs, func() { printIndentedLines(s.Out, scheduling.Lines()) })
+				paragraphs = append(paragraphs, func() { printIndentedLines(s.out, scheduling.Lines()) })
 			}
 		}
 	}
 	addInterfaces := func(fails bool) {
 		for _, i := range e.Interfaces {
 			if getsNoAddress(i) == fails && s.output == "" {
-				paragraphs = append(paragraphs, func() { e.printInterface(s.Out, &i) })
+				paragraphs = append(paragraphs, func() { e.printInterface(s.out, &i) })
 			}
 		}
 	}
@@ -67,9 +67,9 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	}
 	if i := e.Interfaces; e.Refusal != "" {
 		paragraphs = append(paragraphs, func() {
-			printWrapped(s.Out, "", 2, fmt.Sprintf("%s/%s got no network at its last attempt: %s", i[0].Namespace, i[0].Pod, e.Refusal))
+			s.out.Wrap("", 2, fmt.Sprintf("%s/%s got no network at its last attempt: %s", i[0].Namespace, i[0].Pod, e.Refusal))
 			if !e.RefusedAt.IsZero() {
-				printWrapped(s.Out, "  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.",
+				s.out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.",
 					duration.HumanDuration(max(time.Since(e.RefusedAt), 0))))
 			}
 		})
@@ -80,7 +80,7 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	addScheduling(false)
 	for n, print := range paragraphs {
 		if n > 0 || s.output != "" {
-			fmt.Fprintln(s.Out)
+			fmt.Fprintln(s.out)
 		}
 		print()
 	}
@@ -88,20 +88,20 @@ func (s *cliSession) printExplanation(e *explanation) error {
 }
 
 // printIndentedLines wraps lines, and keeps their indentation.
-func printIndentedLines(out io.Writer, lines []string) {
+func printIndentedLines(out *terminal.Screen, lines []string) {
 	for _, line := range lines {
 		indent := len(line) - len(strings.TrimLeft(line, " "))
-		printWrapped(out, line[:indent], indent+2, line)
+		out.Wrap(line[:indent], indent+2, line)
 	}
 }
 
 // printInterface prints the answer for an interface, and then its pools.
-func (e *explanation) printInterface(out io.Writer, i *why.InterfacePoolChoice) {
+func (e *explanation) printInterface(out *terminal.Screen, i *why.InterfacePoolChoice) {
 	for _, sentence := range e.answer(i) {
-		printWrapped(out, "", 2, sentence)
+		out.Wrap("", 2, sentence)
 	}
 	if len(i.Pools) > 0 {
-		printWrapped(out, "  ", 4, "Its pools are named by "+i.From+":")
+		out.Wrap("  ", 4, "Its pools are named by "+i.From+":")
 	}
 	nameWidth, freeWidth := 0, 0
 	for _, p := range i.Pools {
@@ -114,15 +114,15 @@ func (e *explanation) printInterface(out io.Writer, i *why.InterfacePoolChoice) 
 		} else if slices.ContainsFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }) {
 			text = "has its address"
 		}
-		if prefix := fmt.Sprintf("  %3s %-*s  %*d free  ", order, nameWidth, p.Name, freeWidth, p.Free); len(prefix) <= lineWidth/2 {
-			printWrapped(out, prefix, len(prefix), text)
+		if prefix := fmt.Sprintf("  %3s %-*s  %*d free  ", order, nameWidth, p.Name, freeWidth, p.Free); len(prefix) <= out.Width/2 {
+			out.Wrap(prefix, len(prefix), text)
 		} else {
-			printWrapped(out, fmt.Sprintf("  %3s ", order), 8, fmt.Sprintf("%s, %d free, %s", p.Name, p.Free, text))
+			out.Wrap(fmt.Sprintf("  %3s ", order), 8, fmt.Sprintf("%s, %d free, %s", p.Name, p.Free, text))
 		}
 	}
 	for _, p := range i.Automatic {
 		if p.Name != "" || faultOf(i) == "" {
-			printWrapped(out, "  ", 4, describeAutomaticPool(i, &p))
+			out.Wrap("  ", 4, describeAutomaticPool(i, &p))
 		}
 	}
 }

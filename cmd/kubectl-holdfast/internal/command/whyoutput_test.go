@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -24,7 +25,7 @@ func (c *cluster) answersFirst(stdin, args string, wantCode int, begins string) 
 		c.Errorf("why %s: exit code %d, want %d and first %q:\n%s%s", args, code, wantCode, begins, out, errOut)
 	}
 	for line := range strings.SplitSeq(out+errOut, "\n") {
-		if utf8.RuneCountInString(line) > lineWidth {
+		if utf8.RuneCountInString(line) > terminal.PipeWidth {
 			c.Errorf("why %s prints a long line: %s", args, line)
 		}
 	}
@@ -85,21 +86,4 @@ func TestWhyPrintsTheWarningsOfTheAPIServer(t *testing.T) {
 		}
 	}
 	c.answersFirst(files, "-f - --warnings-as-errors", 1, "warned/web can get")
-}
-
-func FuzzWrappedTextKeepsItsLettersAndItsWidth(f *testing.F) {
-	f.Add(strings.Repeat("wörd ", 60)+strings.Repeat("ü", 300), 4)
-	f.Fuzz(func(t *testing.T, text string, indent int) {
-		var out strings.Builder
-		printWrapped(&out, "", max(indent, 0), text)
-		letters := func(s string) string { return strings.Join(strings.Fields(replaceControlChars(s)), "") }
-		if letters(out.String()) != letters(text) {
-			t.Errorf("%q becomes %q", text, &out)
-		}
-		for line := range strings.SplitSeq(out.String(), "\n") {
-			if utf8.RuneCountInString(line) > lineWidth {
-				t.Errorf("%q has the line %q", text, line)
-			}
-		}
-	})
 }

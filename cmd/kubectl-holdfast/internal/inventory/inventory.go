@@ -38,6 +38,11 @@ const (
 	StateUnknown         AddressState = "unknown"  // The records about the address could not be read.
 )
 
+// States returns the states of a pool's addresses, in the order of tables.
+func States() []AddressState {
+	return []AddressState{Free, HeldByNode, AssignedToPod, AwaitingPodStart, KeptForOwnersNextPod, CoolingDown, UsedByExternalHost, UsedByNodeInterface, Reserved, StateUnknown}
+}
+
 // Word returns the manual's word for the state, which tables show. JSON has the state itself, which scripts match.
 func (s AddressState) Word() string {
 	switch s {
@@ -88,6 +93,11 @@ type Pool struct {
 	// the pool offers only the addresses inside those parts.
 	Parts *v2beta1.PerNode
 	Origin
+	// Network and Gateway are the pool's spec.subnet and spec.gateway.
+	Network, Gateway string
+	IsDisabled       bool
+	// Waiting is the number of pods that wait for the exhausted pool, by its status.
+	Waiting int64
 }
 
 // JournalEntry is an entry of a node's journal, as `holdfast journal` prints it.

@@ -30,16 +30,36 @@ type AddressCountInState struct {
 // UsageOfPool counts a pool's addresses by state, and lists up to count free addresses. Its time and memory grow
 // with the number of addresses in use, and not with the size of the pool.
 func (r *Records) UsageOfPool(pool Pool, count int) PoolUsage {
-	taken := r.LeasedOrPinnedAddresses(pool.Addresses)
+	return r.UsageOfPools([]Pool{pool}, count)[0]
+}
+
+// UsageOfPools is UsageOfPool for each pool, and reads the records only once.
+func (r *Records) UsageOfPools(pools []Pool, count int) []PoolUsage {
+	index, taken, usages := newIndexedRecords(r), r.LeasedOrPinnedAddresses(nil), []PoolUsage{}
+	for _, pool := range pools {
+		var ofPool []netip.Addr
+		for _, part := range pool.Addresses.Ranges() {
+			from, _ := slices.BinarySearchFunc(taken, part.From(), netip.Addr.Compare)
+			for ; from < len(taken) && part.Contains(taken[from]); from++ {
+				ofPool = append(ofPool, taken[from])
+			}
+		}
+		usages = append(usages, index.usageOfPool(pool, ofPool, count))
+	}
+	return usages
+}
+
+func (v *indexedRecords) usageOfPool(pool Pool, taken []netip.Addr, count int) PoolUsage {
 	counts := map[AddressCountInState]int64{}
-	for _, a := range r.DescribeAddresses(taken...) {
+	for _, addr := range taken {
+		a := v.describeAddress(addr)
 		u := AddressCountInState{State: a.State}
 		if a.State == HeldByNode {
 			u.Node = a.Node
 		}
 		counts[u]++
 	}
-	free := r.withoutReserved(pool.Addresses)
+	free := v.withoutReserved(pool.Addresses)
 	reserved := pool.Parts.Count(pool.Addresses) - pool.Parts.Count(free)
 	left := pool.Parts.Count(free)
 	used := map[netip.Addr]bool{}
@@ -54,7 +74,7 @@ func (r *Records) UsageOfPool(pool Pool, count int) PoolUsage {
 	counts[AddressCountInState{State: Reserved}] += reserved
 	counts[AddressCountInState{State: Free}] = left
 	usage := PoolUsage{Pool: pool.Name, Free: lowestUnusedAddresses(free, pool.Parts, used, count)}
-	order := []AddressState{Free, HeldByNode, AssignedToPod, AwaitingPodStart, KeptForOwnersNextPod, CoolingDown, UsedByExternalHost, UsedByNodeInterface, Reserved, StateUnknown}
+	order := States()
 	for u, n := range counts {
 		if u.Count = n; n > 0 || u.State == Free {
 			usage.Uses = append(usage.Uses, u)
@@ -79,12 +99,13 @@ func (r *Records) PoolsContaining(addr netip.Addr) []string {
 	return namesOfPoolsOffering(r.Pools, addr)
 }
 
-// LeasedOrPinnedAddresses returns the addresses of a set that are leased or pinned, in order.
+// LeasedOrPinnedAddresses returns the addresses of a set that are leased or pinned, in order. A nil set stands
+// for all addresses.
 func (r *Records) LeasedOrPinnedAddresses(set *netipx.IPSet) (taken []netip.Addr) {
 	for _, prefix := range slices.SortedFunc(maps.Keys(r.Blocks), func(x, y netip.Prefix) int { return x.Addr().Compare(y.Addr()) }) {
 		b := r.Blocks[prefix]
 		for offset := range (b.Leased() | b.Pinned()).Offsets() {
-			if addr := b.Addr(offset); set.Contains(addr) {
+			if addr := b.Addr(offset); set == nil || set.Contains(addr) {
 				taken = append(taken, addr)
 			}
 		}

@@ -21,6 +21,10 @@ type Origin struct {
 // NewPool returns the addresses and the origin of a SpiderIPPool. The error says why the pool is invalid.
 func NewPool(stored *v2beta1.SpiderIPPool) (pool Pool, err error) {
 	pool = Pool{Name: stored.Name, Parts: stored.Spec.PerNode, Origin: Origin{Subnet: stored.Labels[application.LabelSubnet]}}
+	pool.Network, pool.Gateway, pool.IsDisabled = stored.Spec.Subnet, stored.Spec.Gateway, stored.Spec.Disable
+	if waiting := stored.Status.WaitingPodCount; waiting != nil {
+		pool.Waiting = *waiting
+	}
 	if application.IsAutomatic(stored) {
 		pool.Application = application.KeyOfPool(stored).Application.String()
 	}

@@ -9,6 +9,8 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 // FindNetwork returns the definition of the network NAMESPACE/NAME. For a bare name, it takes the network in the
@@ -31,7 +33,38 @@ func (r *Reader) FindNetwork(ctx context.Context, namespace, text string) (*nadv
 	case len(all) > 1:
 		return nil, fmt.Errorf("several namespaces have a network %s: type for example %s/%[1]s", name, all[0].Namespace)
 	}
-	return nil, fmt.Errorf("there is no network %s: kubectl get network-attachment-definitions -A lists all", text)
+	return nil, fmt.Errorf("there is no network %s: kubectl holdfast show networks lists all", text)
+}
+
+// Network describes a NetworkAttachmentDefinition.
+type Network struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	// Type is the main plugin, and Link its master or bridge on the nodes, with the VLAN.
+	Type  string   `json:"type,omitempty"`
+	Link  string   `json:"link,omitempty"`
+	IPAM  string   `json:"ipam,omitempty"`
+	Pools []string `json:"pools,omitempty"`
+	// Invalid says why the configuration cannot be read.
+	Invalid string `json:"invalid,omitempty"`
+}
+
+// DescribeNetworks returns the networks of all namespaces.
+func (r *Reader) DescribeNetworks(ctx context.Context) ([]Network, error) {
+	definitions, err := r.networks(ctx, metav1.NamespaceAll)
+	if err := ignoreMissingKind(r.explainAPIError("NetworkAttachmentDefinitions", err)); err != nil {
+		return nil, err
+	}
+	all := []Network{}
+	for _, d := range definitions {
+		parsed, err := why.ParseNetwork(d.Namespace+"/"+d.Name, d.Spec.Config)
+		n := Network{Namespace: d.Namespace, Name: d.Name, Type: parsed.Plugin, Link: parsed.Config.Link, IPAM: parsed.IPAM, Pools: slices.Concat(parsed.IPv4, parsed.IPv6)}
+		if err != nil {
+			n.Invalid = err.Error()
+		}
+		all = append(all, n)
+	}
+	return all, nil
 }
 
 // PodsOf returns the pods of a namespace, or none if they cannot be read.

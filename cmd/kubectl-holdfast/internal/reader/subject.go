@@ -200,7 +200,26 @@ func (l *addressRecordsLoader) loadAddressesOf(ctx context.Context, pods []*core
 	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
 		return err
 	}
+	defer l.found.sortByPodAndInterface()
 	return l.loadAddressOwners(ctx, true)
+}
+
+// sortByPodAndInterface gives each address a place that does not depend on the order in which it was assigned.
+func (f *AddressRecords) sortByPodAndInterface() {
+	rank := func(ifname string) int { // eth0 is first, and net10 follows net9.
+		if ifname == cluster.FirstInterface {
+			return 0
+		}
+		return len(ifname)
+	}
+	described := f.DescribeAddresses(f.Addresses...)
+	slices.SortFunc(described, func(x, y inventory.AddressDescription) int {
+		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Pod, y.Pod),
+			rank(x.Interface)-rank(y.Interface), cmp.Compare(x.Interface, y.Interface), x.Address.Compare(y.Address))
+	})
+	for i, a := range described {
+		f.Addresses[i] = a.Address
+	}
 }
 
 // loadVirtualMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
@@ -314,12 +333,9 @@ func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bo
 
 // RecordsOfAllPools returns the records of the leased or pinned addresses of all pools, without journals.
 func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error) {
-	l := newAddressRecordsLoader(r)
-	if err := runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadBlocks(ctx, "") }); err != nil {
+	l, err := r.loadAllPools(ctx)
+	if err != nil {
 		return nil, err
-	}
-	if l.found.Pools == nil || l.found.Blocks == nil {
-		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of pools"}
 	}
 	var all netipx.IPSetBuilder
 	for _, pool := range l.found.Pools {
@@ -328,4 +344,36 @@ func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error)
 	addresses, _ := all.IPSet() // Only invalid ranges are errors.
 	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
 	return &l.found, l.loadAddressOwners(ctx, false)
+}
+
+// RecordsOfPrefix returns the records of the leased or pinned addresses in a prefix. Those of the pools that reach into it
+// are read too, so that these pools can be counted.
+func (r *Reader) RecordsOfPrefix(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
+	l, err := r.loadAllPools(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var all netipx.IPSetBuilder
+	all.AddPrefix(prefix)
+	for _, pool := range l.found.Pools {
+		if pool.Addresses.OverlapsPrefix(prefix) {
+			all.AddSet(pool.Addresses)
+		}
+	}
+	addresses, _ := all.IPSet() // Only invalid ranges are errors.
+	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
+	err = l.loadAddressOwners(ctx, true)
+	l.found.Addresses = slices.DeleteFunc(l.found.Addresses, func(addr netip.Addr) bool { return !prefix.Contains(addr) })
+	return &l.found, err
+}
+
+func (r *Reader) loadAllPools(ctx context.Context) (*addressRecordsLoader, error) {
+	l := newAddressRecordsLoader(r)
+	if err := runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadBlocks(ctx, "") }); err != nil {
+		return nil, err
+	}
+	if l.found.Pools == nil || l.found.Blocks == nil {
+		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of pools"}
+	}
+	return l, nil
 }

@@ -55,6 +55,8 @@ type Plan struct {
 	// Plugin is the network's main plugin, and Master its link on the nodes. Either may be empty.
 	Plugin, Master string
 	HasCoordinator bool
+	// IsInterfaceGuessed is set if neither the user nor a pod has said how the network is used.
+	IsInterfaceGuessed bool
 	// Groups has the nodes that are tried at the same time. A node may be in two groups, so that each has a peer.
 	Groups [][]Node
 	// Skipped says by name why a node is not tried.
@@ -90,7 +92,10 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		Options: o, Plugin: network.Plugin, Master: network.Config.Link, HasCoordinator: network.HasCoordinator,
 		device: corev1.ResourceName(definition.Annotations[deviceAnnotation]), Skipped: map[string]string{},
 	}
-	if p.Interface == "" && p.HasCoordinator { // Without the coordinator, eth0 would reach neither its node nor a Service.
+	if p.Interface == "" {
+		p.Interface = interfaceOfPodsIn(r.PodsOf(ctx, o.Namespace), o.Network)
+	}
+	if p.IsInterfaceGuessed = p.Interface == ""; p.IsInterfaceGuessed && p.HasCoordinator { // Without the coordinator, eth0 would reach neither its node nor a Service.
 		p.Interface = FirstInterface
 	}
 	p.Interface = cmp.Or(p.Interface, SecondInterface)
@@ -115,6 +120,31 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		return nil, err
 	}
 	return p, p.chooseNodes(ctx, r, inputs.Nodes, slices.DeleteFunc(choices, func(c why.InterfacePoolChoice) bool { return c.Name != p.Interface }))
+}
+
+// interfaceOfPodsIn returns how most of the pods that name a network have it, or "" if none does.
+func interfaceOfPodsIn(pods []*corev1.Pod, network string) string {
+	var asFirst, asSecond int
+	for _, pod := range pods {
+		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
+		interfaces, _ := decoded.Interfaces()
+		for _, ifname := range interfaces {
+			switch {
+			case why.MultusNetworkOfInterface(decoded, ifname, "") != network:
+			case ifname == FirstInterface:
+				asFirst++
+			default:
+				asSecond++
+			}
+		}
+	}
+	switch {
+	case asSecond > asFirst:
+		return SecondInterface
+	case asFirst > 0:
+		return FirstInterface
+	}
+	return ""
 }
 
 // namePools annotates the pods with the pools of the flag. If there are none, and the network names none, it takes those

@@ -41,6 +41,8 @@ type trial struct {
 	*Plan
 	*objects
 	reader *reader.Reader
+	// step is told what begins next.
+	step func(text string)
 }
 
 func newTrial(r *reader.Reader, plan *Plan) *trial {
@@ -51,9 +53,11 @@ func newTrial(r *reader.Reader, plan *Plan) *trial {
 
 // Run carries a plan out. It removes what it has created before it returns, also if ctx ends. If that fails, the
 // result has both a report and an error.
-func Run(ctx context.Context, r *reader.Reader, plan *Plan) (report *Report, err error) {
+func Run(ctx context.Context, r *reader.Reader, plan *Plan, step func(text string)) (report *Report, err error) {
 	t := newTrial(r, plan)
+	t.step = step
 	err = t.whileOwned(ctx, func(ctx context.Context) error {
+		defer step("Removing the pods")
 		seen, move, err := t.tryAllNodes(ctx)
 		if err == nil {
 			report = judge(plan, seen, move)
@@ -77,12 +81,20 @@ func (t *trial) tryAllNodes(ctx context.Context) (all []*observation, move *Move
 		return nil, nil, err
 	}
 	for i, group := range t.Groups {
+		if len(t.Groups) > 1 {
+			t.step(fmt.Sprintf("Starting a pod on each node of group %d of %d", i+1, len(t.Groups)))
+		} else {
+			t.step("Starting a pod on each node")
+		}
 		seen, err := t.tryNodes(ctx, group, backend, services)
 		if err != nil {
 			return nil, nil, err
 		}
 		all = append(all, seen...)
 		canMove := move == nil && chooseMove(seen) != nil
+		if canMove {
+			t.step("Moving an address to another node")
+		}
 		if canMove || i+1 < len(t.Groups) {
 			if err := t.deletePods(ctx, roleProbe); err != nil {
 				return nil, nil, err
@@ -154,6 +166,7 @@ func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod,
 			services = nil
 		}
 	}
+	t.step("Sending packets to the gateway, the other nodes and a Service")
 	forEachRunning(seen, func(o *observation) error { return t.readInterface(ctx, o) })
 	choosePeers(seen)
 	forEachRunning(seen, func(o *observation) (err error) {
@@ -163,6 +176,7 @@ func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod,
 		}
 		return err
 	})
+	t.step("Waiting for the kubelets' probes")
 	return seen, t.readReadiness(ctx, seen)
 }
 

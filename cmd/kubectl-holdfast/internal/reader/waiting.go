@@ -1,0 +1,53 @@
+package reader
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/refusal"
+)
+
+// WaitingPod is a pod whose last attempt to get its network has failed.
+type WaitingPod struct {
+	Namespace string    `json:"namespace"`
+	Pod       string    `json:"pod"`
+	Node      string    `json:"node"`
+	Since     time.Time `json:"since"`
+	Cause     string    `json:"cause"`
+}
+
+// WaitingPods returns the new pods of all namespaces that have got no network, the oldest first.
+func (r *Reader) WaitingPods(ctx context.Context) ([]WaitingPod, error) {
+	waiting := []WaitingPod{}
+	pods, err := r.pods(ctx, metav1.NamespaceAll, field("status.phase", string(corev1.PodPending)), "")
+	if err != nil {
+		return waiting, r.explainAPIError("the pods of all namespaces", err)
+	}
+	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
+		return pod.Spec.NodeName == "" || pod.DeletionTimestamp != nil || !cluster.AwaitsAddress(pod)
+	})
+	if len(pods) == 0 {
+		return waiting, nil
+	}
+	events, err := r.events(ctx, metav1.NamespaceAll, field("reason", refusal.KubeletReason))
+	if err != nil {
+		return waiting, r.explainAPIError("the events of all namespaces", err)
+	}
+	eventsOf, explainer := map[types.UID][]*corev1.Event{}, refusal.NewExplainer()
+	for _, e := range events {
+		eventsOf[e.InvolvedObject.UID] = append(eventsOf[e.InvolvedObject.UID], e)
+	}
+	for _, pod := range pods {
+		if last, ok := explainer.Latest(eventsOf[pod.UID]); ok {
+			waiting = append(waiting, WaitingPod{pod.Namespace, pod.Name, pod.Spec.NodeName, pod.CreationTimestamp.UTC(), last.Cause})
+		}
+	}
+	slices.SortStableFunc(waiting, func(x, y WaitingPod) int { return x.Since.Compare(y.Since) })
+	return waiting, nil
+}
