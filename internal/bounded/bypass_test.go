@@ -108,7 +108,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 func TestNoObjectsOfATenantAreListedWithoutLimits(t *testing.T) {
 	compareCalls(t, "list them by bounded.List, or list the file with the reason", []string{
 		// These serve an informer, which calls them through bounded.List.
-		"internal/controller/netpolicy/pods.go", "internal/controller/pins/crd.go",
+		"internal/controller/netpolicy/pods.go", "internal/controller/ipamclaims/crd.go",
 		// These select one object by its name.
 		"internal/controller/admission/affinityinputs.go", "internal/controller/admission/affinityinputs.go",
 		// No tenant writes SpiderEndpoints, or pods in these namespaces.
@@ -131,7 +131,7 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 		"internal/selection/annotation.go": "FuzzPod", "internal/selection/network.go": "FuzzPod", "internal/selection/static.go": "FuzzPod",
 		"internal/affinity/pod.go": "FuzzPod", "internal/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
 		"internal/why/settings.go": "FuzzNetworkConfiguration", "internal/controller/dns/reach.go": "FuzzDecoding",
-		"internal/controller/multus/render.go": "FuzzNetworkConfiguration", "internal/controller/pins/obsolete.go": "FuzzDecoding",
+		"internal/controller/multus/render.go": "FuzzNetworkConfiguration", "internal/controller/ipamclaims/obsolete.go": "FuzzDecoding",
 		"internal/identity/members.go": "FuzzObject", "internal/kube/kubevirt/kubevirt.go": "FuzzObject",
 		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/controller/autopools/client.go": "FuzzObject",
 		"internal/controller/netpolicy/network.go": "FuzzPolicyAndNetwork", "internal/controller/netpolicy/admission.go": "FuzzPolicyAndNetwork",

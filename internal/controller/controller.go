@@ -17,9 +17,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
+	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 // Options are the settings that may differ from one controller pod to the next.
@@ -143,4 +145,13 @@ func (c *Controller) networkPolicySettings() netpolicy.Settings {
 // admissionRules returns the cluster settings that pools are validated against.
 func (c *Controller) admissionRules() admission.Rules {
 	return admission.Rules{NoIPv4: !c.config.EnableIPv4, NoIPv6: !c.config.EnableIPv6, Inject: c.config.PodResourceInject}
+}
+
+// poolSettings returns the cluster settings that the status of pools depends on.
+func (c *Controller) poolSettings() poolstatus.Settings {
+	conf := &c.config
+	return poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork,
+		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
+	}}
 }

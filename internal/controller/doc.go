@@ -1,17 +1,18 @@
 // Package controller implements the cluster-wide controller. It serves the admission webhook (package
-// admission) and takes part in leader election. Only the leader runs the reconcilers that [Controller.Lead]
-// starts. Each reconciler is a package in this folder:
+// admission) and takes part in leader election. Only the leader runs the duties. Each is a [reconcile.Duty]
+// with one line in duties.go, and most have a package in this folder:
 //
 //	gc           releases addresses that no StatefulSet or virtual machine needs
 //	fence        ends the leases of nodes that are gone
-//	pins         maintains the pins of single pods and of IPAMClaims
+//	pins         maintains the pins of single pods
+//	ipamclaims   pins the addresses that IPAMClaims list
 //	poolstatus   maintains the status of pools, and applies defaults that the webhook could not
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
 //	netpolicy    warns about NetworkPolicies that select pods with an underlay interface
 //	dns          writes EndpointSlices with the addresses of any interface, for Services that ask
 //	placement    replaces pods that cannot start because their node affinity is out of date
-//	reconcile    provides the queue and the caches that the others share
+//	reconcile    provides the runner, the queue and the caches that the others share
 //
 // No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is
 // conditional on the resourceVersion that its decision was based on. So a controller that has lost the

@@ -2,105 +2,89 @@ package controller
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/autopools"
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
 	"github.com/holdfast-ipam/holdfast/internal/controller/dns"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/controller/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/placement"
-	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/controller/refusals"
 	"github.com/holdfast-ipam/holdfast/internal/controller/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
-	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// runReconcilers runs the leader's reconcilers until ctx ends. Each reconciler logs its name under the key
-// "duty".
-func (c *Controller) runReconcilers(ctx context.Context) {
+// listedDuty is a line in the list of duties. The duty logs its name under the key "duty".
+type listedDuty struct {
+	name string
+	isOn bool
+	new  func(context.Context, reconcile.Term) reconcile.Duty
+}
+
+// duties lists what the leader does.
+func (c *Controller) duties(term reconcile.Term) []listedDuty {
+	const always = true
+	conf, o := &c.config, &c.options
+	hasWebhook := o.WebhookAddress != ""
+	claims := ipamclaims.NewPinner(term, conf.Identities().Machines)
+	return []listedDuty{
+		{"gc", always, gc.Config{Identities: conf.Identities(), IPAMClaims: claims.FindByAddress}.Duty},
+		{"finalizers", always, gc.RemoveEndpointFinalizers},
+		{"fence", always, fence.Config{HoldDown: conf.HoldDown.Duration}.Duty},
+		{"pins", always, pins.Config{CheckPeriod: c.pinCheckPeriod}.Duty},
+		{"pools", always, c.poolSettings().Duty},
+		{"nodes", always, c.untaintReadyNodes},
+		{"readiness", always, readiness.Config{Namespace: c.Namespace, Registry: c.Metrics}.Duty},
+		{"networks", always, multus.Config{TrustedNamespaces: conf.PluginNamespaces}.Duty},
+		{"coordinators", always, clustercidr.Config{CiliumConfigMap: conf.CiliumConfigMap, RefreshInterval: c.cidrRefreshInterval}.Duty},
+		{"webhook", o.InAgent && hasWebhook, c.renewCertificate},
+
+		{"awaited", always, pins.PinAwaitedAddresses},
+		{"backups", always, gc.CopyAddressesForBackups},
+		{"erased", always, gc.RestoreErasedStatuses},
+		{"ipamclaims", always, claims.Duty},
+		{"policies", always, c.networkPolicySettings().Duty},
+		{"subnets", conf.Subnets.EnableSubnets, subnets.Config{Rules: c.admissionRules()}.Duty},
+		{"autopools", conf.Subnets.MakesPools(), autopools.Config{Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6}.Duty},
+		{"dns", o.EndpointSlices, dns.Config{Metadata: c.Metadata, OnlyKeptAreRecorded: conf.Endpoints == daemon.EndpointsForStatefulSetsOnly}.Duty},
+		{"placement", o.ReplacePods && hasWebhook, placement.Config{Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork}.Duty},
+		{"refusals", o.ExplainRefusals, refusals.Duty},
+	}
+}
+
+// runDuties runs the leader's duties until ctx ends. It calls stop if one of them fails: a leader without one of its
+// duties would look healthy, and keep every other controller from doing that work.
+func (c *Controller) runDuties(ctx context.Context, stop func()) {
 	c.Log.Info("elected", "duty", "election")
 	defer c.Log.Info("no longer elected", "duty", "election")
 	c.metrics.StartLeading()
 	defer c.metrics.StopLeading()
-	conf := &c.config
-	caches := reconcile.NewCaches(ctx, c.Cluster, conf.GC.Interval.Duration)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { caches.Run(ctx) })
-	if conf.Subnets.EnableSubnets {
-		wg.Go(func() { caches.Subnets.RunWithContext(ctx) })
+	term := reconcile.Term{
+		Caches:  reconcile.NewCaches(ctx, c.Cluster, c.config.GC.Interval.Duration),
+		Cluster: c.Cluster, Surveyor: survey.New(c.Cluster, c.config.Identities()), Metrics: c.metrics,
 	}
-	surveyor := survey.New(c.Cluster, conf.Identities())
-	holder := pins.NewIPAMClaimPinner(ctx, c.Cluster, caches)
-	holder.MachinesKeepAddresses = conf.Identities().Machines
-	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
-		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork,
-		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
-	}}
-	isOff := map[string]bool{
-		"autopools": !conf.Subnets.MakesPools(),
-		"dns":       !c.options.EndpointSlices,
-		"placement": !c.options.ReplacePods || c.options.WebhookAddress == "",
-		"refusals":  !c.options.ExplainRefusals,
-		"subnets":   !conf.Subnets.EnableSubnets,
-		"webhook":   !c.options.InAgent || c.options.WebhookAddress == "",
-	}
-	for name, run := range map[string]func(*slog.Logger){
-		"gc": func(log *slog.Logger) {
-			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
-		},
-		"pins":       func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, c.pinCheckPeriod, log) },
-		"awaited":    func(log *slog.Logger) { pins.RunAwaited(ctx, c.Cluster, surveyor, caches, log) },
-		"backups":    func(log *slog.Logger) { gc.CopyAddressesForBackups(ctx, c.Cluster, caches, log) },
-		"erased":     func(log *slog.Logger) { gc.RestoreErasedStatuses(ctx, c.Cluster, caches, log) },
-		"ipamclaims": func(log *slog.Logger) { holder.Run(ctx, log) },
-		"finalizers": func(log *slog.Logger) { gc.RemoveEndpointFinalizers(ctx, c.Cluster, caches, log) },
-		"fence":      func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
-		"pools":      func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
-		"networks":   func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
-		"nodes":      func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
-		"readiness":  func(log *slog.Logger) { readiness.Run(ctx, c.Kube, c.Namespace, caches.Nodes, c.Metrics, log) },
-		"policies":   func(log *slog.Logger) { netpolicy.Run(ctx, c.Kube, c.networkPolicySettings(), caches, log) },
-		"coordinators": func(log *slog.Logger) {
-			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
-		},
-		"autopools": func(log *slog.Logger) {
-			autopools.Run(ctx, autopools.Config{
-				Cluster: c.Cluster, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
-				Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6,
-			}, log)
-		},
-		"dns": func(log *slog.Logger) {
-			onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
-			dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
-		},
-		"placement": func(log *slog.Logger) {
-			placement.Run(ctx, placement.Config{
-				Kube: c.Kube, Caches: caches, Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork,
-			}, log)
-		},
-		"refusals": func(log *slog.Logger) { refusals.Run(ctx, c.Kube, log) },
-		"subnets":  func(log *slog.Logger) { subnets.Run(ctx, c.Kinds, c.admissionRules(), c.metrics, caches, log) },
-		"webhook":  func(log *slog.Logger) { admission.RenewCertificatePeriodically(ctx, c.Kube, c.Namespace, log) },
-	} {
-		if !isOff[name] {
-			wg.Go(func() { runDuty(ctx, c.Log.With("duty", name), run) })
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, listed := range c.duties(term) {
+		if !listed.isOn {
+			continue
 		}
+		log := c.Log.With("duty", listed.name)
+		term.Log = log
+		duty := listed.new(ctx, term)
+		running.Go(func() {
+			if err := duty.Run(ctx); err != nil {
+				log.Error("a duty has ended, so the controller stops", "err", err)
+				stop()
+			}
+		})
 	}
-}
-
-// runDuty runs a reconciler, which has to last until ctx ends.
-func runDuty(ctx context.Context, log *slog.Logger, run func(*slog.Logger)) {
-	run(log)
-	reconcile.Abandon(ctx, log, errDutyEnded)
+	term.Caches.Run(ctx) // The caches start last, so that a duty can prepare them while it is made.
 }

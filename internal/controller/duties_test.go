@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 // The duty readiness cannot begin if its metrics are taken.
 func TestLeaderWhoseDutyCannotBeginMakesWayAndFails(t *testing.T) {
 	suite := memtest.NewSuite(t, memtest.ChartRights(t))
-	for name, want := range map[string]error{"WithAllDuties": nil, "WithoutOne": errDutyEnded} {
+	for name, want := range map[string]error{"WithAllDuties": nil, "WithoutOne": reconcile.ErrEnded} {
 		suite.Run(t, name, func(t *testing.T, cluster *memtest.Cluster) {
 			c := newController(t, cluster.Config(), "first")
 			if want != nil {
@@ -34,20 +33,5 @@ func TestLeaderWhoseDutyCannotBeginMakesWayAndFails(t *testing.T) {
 				t.Errorf("%s still holds the Lease", *holder)
 			}
 		})
-	}
-}
-
-func TestDutyThatReturnsBeforeTheTermEndsStopsTheController(t *testing.T) {
-	for _, isEarly := range []bool{true, false} {
-		term, endTerm := context.WithCancel(t.Context())
-		isStopped := false
-		runDuty(reconcile.WithStop(term, func() { isStopped = true }), slog.New(slog.DiscardHandler), func(*slog.Logger) {
-			if !isEarly {
-				endTerm()
-			}
-		})
-		if endTerm(); isStopped != isEarly {
-			t.Errorf("if the duty returns early (%t), the controller is stopped: %t", isEarly, isStopped)
-		}
 	}
 }

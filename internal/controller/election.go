@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"math"
 	"time"
 
@@ -22,8 +21,6 @@ import (
 // preferredAnnotation is set on the Lease of the leader election. It names the last leader that was a
 // standalone controller. Agents of earlier releases also run for leader, but do not change the annotation.
 const preferredAnnotation = "holdfast.dev/preferred-holder"
-
-var errDutyEnded = errors.New("a duty of the controller has ended early: report it with the log")
 
 // leaseReleaseTimeout limits the release of the Lease. It is shorter than the grace period of the controller's pod.
 const leaseReleaseTimeout = 5 * time.Second
@@ -51,10 +48,10 @@ func defaultElectionTiming() electionTiming {
 func (c *Controller) Lead(ctx context.Context) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
-	if err := c.runElection(reconcile.WithStop(running, stop), c.runReconcilers); err != nil || ctx.Err() != nil {
+	if err := c.runElection(running, func(term context.Context) { c.runDuties(term, stop) }); err != nil || ctx.Err() != nil {
 		return err
 	}
-	return errDutyEnded
+	return reconcile.ErrEnded
 }
 
 // runElection calls lead whenever this controller becomes the leader. The context passed to lead is canceled

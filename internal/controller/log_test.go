@@ -44,7 +44,7 @@ func TestLogOfOrdinaryWorkHasNoNoise(t *testing.T) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	running.Go(func() { c.runReconcilers(ctx) })
+	running.Go(func() { c.runDuties(ctx, func() { t.Error("a duty has ended") }) })
 	for n := range 3 {
 		pool := &v2beta1.SpiderIPPool{
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", n), Finalizers: []string{v2beta1.Finalizer}},

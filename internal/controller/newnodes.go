@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -24,22 +23,17 @@ const (
 	minPodReadyDuration = 5 * time.Second
 )
 
-// untaintReadyNodes removes the startup taint from nodes that are ready for pods, until ctx ends.
-func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Caches, log *slog.Logger) {
+// untaintReadyNodes is the duty that removes the startup taint from nodes that are ready for pods.
+func (c *Controller) untaintReadyNodes(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	queue := reconcile.NewQueue[string](ctx, "nodes")
-	defer queue.ShutDown()
 	queue.MinRequeueDelay = time.Second
-	err := caches.Nodes.On(func(_, is *corev1.Node) {
+	changed := func(_, is *corev1.Node) {
 		if slices.ContainsFunc(is.Spec.Taints, isStartupTaint) {
 			queue.Add(is.Name)
 		}
-	}, func(*corev1.Node) {})
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
 	}
-	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, name string) (again bool, err error) {
-		node, ok := caches.Nodes.Get(name)
+	untaint := func(ctx context.Context, name string) (again bool, err error) {
+		node, ok := t.Nodes.Get(name)
 		if !ok || !slices.ContainsFunc(node.Spec.Taints, isStartupTaint) {
 			return false, nil
 		}
@@ -56,9 +50,13 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 		if _, err := kube.PatchField(ctx, c.Kube.Nodes(), node, "spec.taints", others); err != nil {
 			return false, fmt.Errorf("remove the taint of node %s: %w", name, reconcile.WrapIfWriteConflict(err))
 		}
-		log.Info("a new node is ready for pods", "node", name)
+		t.Log.Info("a new node is ready for pods", "node", name)
 		return false, nil
-	})
+	}
+	return reconcile.Duty{
+		Begin: func() error { return t.Nodes.On(changed, nil) },
+		Work:  queue.Workers(1, t.Log, untaint),
+	}
 }
 
 func isStartupTaint(t corev1.Taint) bool { return t.Key == StartupTaint }

@@ -132,7 +132,7 @@ func webhookCertificate(t *testing.T, c *memtest.Cluster) {
 	defer end()
 	all := newController(t, s.apiConfig, "all")
 	all.options = Options{InAgent: true, WebhookAddress: "here"}
-	serving.Go(func() { all.runReconcilers(ctx) })
+	serving.Go(func() { all.runDuties(ctx, func() { t.Error("a duty has ended") }) })
 	secrets, host := s.kube.CoreV1().Secrets("kube-system"), admission.WebhookDNSName("kube-system")
 	s.webhookConfigurations(t)
 	apitest.Must[*corev1.Secret](t)(secrets.Create(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}}, metav1.CreateOptions{}))

@@ -10,7 +10,6 @@ package autopools
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
@@ -25,7 +24,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 )
@@ -37,12 +35,8 @@ const (
 	concurrentWrites  = 8
 )
 
-// Config holds what [Run] needs.
+// Config holds the settings of the duty.
 type Config struct {
-	Cluster  *cluster.Client
-	Caches   *reconcile.Caches
-	Surveyor *survey.Surveyor
-	Metrics  *metrics.Cluster
 	Settings application.Settings
 	// NoIPv4 and NoIPv6 are set if the IP version is switched off in the cluster.
 	NoIPv4, NoIPv6 bool
@@ -51,7 +45,7 @@ type Config struct {
 // reconciler maintains the automatic pools. The keys of its queue are the names of subnets, which need not exist.
 type reconciler struct {
 	Config
-	log     *slog.Logger
+	reconcile.Term
 	syncer  Syncer
 	queue   reconcile.Queue[string]
 	lasting *reconcile.LastingEvents
@@ -68,27 +62,21 @@ type reconciler struct {
 	deletedAt map[string]time.Time
 }
 
-// Run maintains the automatic pools until ctx ends.
-func Run(ctx context.Context, c Config, log *slog.Logger) {
-	caches := c.Caches
+// Duty maintains the automatic pools.
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r := &reconciler{
-		Config: c, log: log, queue: reconcile.NewQueue[string](ctx, "autopools"), lasting: reconcile.NewLastingEvents(caches.Events),
-		syncer: Syncer{Cluster: c.Cluster, Surveyor: c.Surveyor, Settings: c.Settings, ConcurrentWrites: concurrentWrites},
+		Config: c, Term: t, queue: reconcile.NewQueue[string](ctx, "autopools"), lasting: reconcile.NewLastingEvents(t.Events),
+		syncer: Syncer{Cluster: t.Cluster, Surveyor: t.Surveyor, Settings: c.Settings, ConcurrentWrites: concurrentWrites},
 		wake:   make(chan struct{}, 1), networks: map[string][]netip.Prefix{}, deletedAt: map[string]time.Time{},
 	}
-	defer r.queue.ShutDown()
-	if !watch.WaitForCacheSync(ctx, caches.Subnets, caches.Pools, caches.ReservedIPs, caches.Blocks, caches.Endpoints, caches.Nodes) {
-		return
-	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { r.queue.RunWorkers(ctx, concurrentSubnets, log, r.reconcile) })
-	for r.awaitNeed(ctx, true) {
-		r.watchWorkloads(ctx)
+	return reconcile.Duty{
+		Needs: []watch.Cache{t.Subnets, t.Pools, t.ReservedIPs, t.Blocks, t.Endpoints, t.Nodes},
+		Begin: r.addEventHandlers,
+		Work: append(r.queue.Workers(concurrentSubnets, t.Log, r.reconcile), func(ctx context.Context) {
+			for r.awaitNeed(ctx, true) {
+				r.watchWorkloads(ctx)
+			}
+		}),
 	}
 }
 
@@ -113,9 +101,9 @@ func (r *reconciler) knownSubnets() []string {
 
 // watchWorkloads watches workloads until ctx ends, or until the last subnet and its pools are gone.
 func (r *reconciler) watchWorkloads(ctx context.Context) {
-	w := newWorkloads(&r.Config)
+	w := newWorkloads(r.Cluster.Kube(), &r.Settings)
 	if err := r.addWorkloadHandlers(w); err != nil {
-		r.log.Error("cannot watch workloads", "err", err)
+		r.Log.Error("cannot watch workloads", "err", err)
 	}
 	r.workloads.Store(w)
 	defer r.workloads.Store(nil)

@@ -69,7 +69,7 @@ func (r *reconciler) addEventHandlers() error {
 	)
 }
 
-// subnetChanged queues a subnet, and lets Run check whether workloads have to be watched.
+// subnetChanged queues a subnet, and lets the duty check whether workloads have to be watched.
 func (r *reconciler) subnetChanged(name string) {
 	r.enqueueDemand(name)
 	select {
@@ -130,7 +130,7 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 }
 
 func (r *reconciler) addWorkloadHandlers(w *workloads) error {
-	errs := []error{w.namespaces.On(r.namespaceChanged, func(*corev1.Namespace) {}), w.restored.On(
+	errs := []error{w.namespaces.On(r.namespaceChanged, nil), w.restored.On(
 		func(was, is *subnetplan.RestoredPod) {
 			r.enqueueDemand(append(was.Subnets(), is.Subnets()...)...)
 		},

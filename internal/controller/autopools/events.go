@@ -57,7 +57,7 @@ func (r *reconciler) reportChange(subnet string, c *subnetplan.Change) {
 	case len(c.Added)+len(c.Removed) == 0:
 		return
 	}
-	r.log.Info("automatic pool", "change", reason, "pool", pool.Name, "subnet", subnet, "application", application.KeyOfPool(pool).Application.String(),
+	r.Log.Info("automatic pool", "change", reason, "pool", pool.Name, "subnet", subnet, "application", application.KeyOfPool(pool).Application.String(),
 		"added", v2beta1.FormatRanges(c.Added.IPSet()), "removed", v2beta1.FormatRanges(c.Removed.IPSet()))
 	if c.Is == nil || c.Workload == nil {
 		return

@@ -118,15 +118,16 @@ func (s *site) startController() (sent *requests, stop func()) {
 	})
 	ctx, cancel := context.WithCancel(context.WithoutCancel(s.Context()))
 	api, log := apitest.Must[*cluster.Client](s)(cluster.New(config, nil)), slog.New(slog.DiscardHandler)
-	c := Config{
+	c := reconcile.Term{
 		Cluster: api, Caches: reconcile.NewCaches(ctx, api, 0),
-		Surveyor: survey.New(api, identity.AddressKeepingRules{StatefulSets: true}), Metrics: metrics.NewCluster(false), Settings: settings(),
+		Surveyor: survey.New(api, identity.AddressKeepingRules{StatefulSets: true}), Metrics: metrics.NewCluster(false), Log: log,
 	}
 	var wg sync.WaitGroup
+	for _, duty := range []reconcile.Duty{poolstatus.Settings{}.Duty(ctx, c), Config{Settings: settings()}.Duty(ctx, c)} {
+		wg.Go(func() { apitest.Check(s, duty.Run(ctx)) })
+	}
 	wg.Go(func() { c.Caches.Run(ctx) })
 	wg.Go(func() { c.Caches.Subnets.RunWithContext(ctx) })
-	wg.Go(func() { poolstatus.Run(ctx, api, poolstatus.Settings{}, c.Metrics, c.Surveyor, c.Caches, log) })
-	wg.Go(func() { Run(ctx, c, log) })
 	stop = func() { cancel(); wg.Wait() }
 	s.Cleanup(stop)
 	time.Sleep(time.Second) // The controller has read its caches.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
@@ -38,10 +39,10 @@ type workloads struct {
 	deleted map[application.ID]*application.Workload
 }
 
-func newWorkloads(c *Config) *workloads {
+func newWorkloads(c *kube.Clients, settings *application.Settings) *workloads {
 	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*application.Workload]{}, deleted: map[application.ID]*application.Workload{}}
-	for _, kind := range c.Settings.Kinds() {
-		client := workloadClient{c.Cluster.Kube().REST(), kind}
+	for _, kind := range settings.Kinds() {
+		client := workloadClient{c.REST(), kind}
 		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &storedWorkload{}, client.decode, watch.Options[*application.Workload]{
 			Resync: workloadResync, Indexers: cache.TypedIndexers[*application.Workload]{
 				indexBySubnet:      func(w *application.Workload) ([]string, error) { return subnetsOf(w), nil },
@@ -49,10 +50,10 @@ func newWorkloads(c *Config) *workloads {
 				indexByParent:      parentID,
 			}})
 	}
-	w.namespaces = watch.New(c.Cluster.Kube().Namespaces(), &corev1.Namespace{}, watch.Options[*corev1.Namespace]{
+	w.namespaces = watch.New(c.Namespaces(), &corev1.Namespace{}, watch.Options[*corev1.Namespace]{
 		Slim: func(n *corev1.Namespace) { n.ObjectMeta = bounded.NamespaceMeta(&n.ObjectMeta) },
 	})
-	w.restored = watch.NewDecodingInformer(c.Cluster.Kube().Pods(metav1.NamespaceAll), &corev1.Pod{}, subnetplan.NewRestoredPod, watch.Options[*subnetplan.RestoredPod]{
+	w.restored = watch.NewDecodingInformer(c.Pods(metav1.NamespaceAll), &corev1.Pod{}, subnetplan.NewRestoredPod, watch.Options[*subnetplan.RestoredPod]{
 		Narrow: func(o *metav1.ListOptions) {
 			o.LabelSelector, o.FieldSelector = application.RestoreLabel, "status.phase!=Running"
 		},

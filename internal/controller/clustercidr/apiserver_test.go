@@ -28,6 +28,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
@@ -147,10 +148,16 @@ func startSurveyed(t *testing.T, config *rest.Config, interval time.Duration) *s
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		clustercidr.Run(ctx, counted, "", interval, slog.New(slog.NewTextHandler(t.Output(), nil)))
+		runDuty(ctx, t, counted, interval)
 	}()
 	t.Cleanup(func() { end(); <-ended })
 	return s
+}
+
+func runDuty(ctx context.Context, t *testing.T, client *cluster.Client, interval time.Duration) {
+	term := reconcile.Term{Cluster: client, Caches: reconcile.NewCaches(ctx, client, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	duty := clustercidr.Config{RefreshInterval: interval}.Duty(ctx, term)
+	apitest.Check(t, duty.Run(ctx))
 }
 
 // put creates objects, by path, given in YAML.

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -22,7 +21,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -57,38 +55,34 @@ type reconciler struct {
 	failingSince time.Time
 }
 
-// Run maintains the status of SpiderCoordinators until ctx ends. ciliumConfig is the namespace/name of
-// Cilium's ConfigMap; empty means the default. interval is how often the networks are looked up again; zero
-// means a minute.
-func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval time.Duration, log *slog.Logger) {
-	r := &reconciler{
-		client:   c.Kinds().Coordinators(),
-		informer: reconcile.NewCache(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
-		sources:  cidrSources{kube: c.Kube(), ciliumConfig: cmp.Or(ciliumConfig, defaultCiliumConfigMapName)},
-		queue:    reconcile.NewQueue[string](ctx, "coordinators"),
-		log:      log,
-	}
-	defer r.queue.ShutDown()
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { r.informer.RunWithContext(ctx) })
-	if !watch.WaitForCacheSync(ctx, r.informer) {
-		return
-	}
-	err := r.informer.On(
-		func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(queueKeyWriteStatus) },
-		func(*v2beta1.SpiderCoordinator) {})
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	wg.Go(func() { r.refreshCIDRsPeriodically(ctx, cmp.Or(interval, defaultRefreshInterval)) })
-	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
+// Config holds the settings of the duty. An empty field means the default.
+type Config struct {
+	// CiliumConfigMap is a namespace/name.
+	CiliumConfigMap string
+	// RefreshInterval is how often the networks are looked up again.
+	RefreshInterval time.Duration
 }
 
-func (r *reconciler) refreshCIDRsPeriodically(ctx context.Context, interval time.Duration) {
-	for clock.Sleep(ctx, interval, nil) {
-		r.queue.Add(queueKeyRefreshCIDRs)
+// Duty maintains the status of SpiderCoordinators.
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	r := &reconciler{
+		client:   t.Cluster.Kinds().Coordinators(),
+		informer: reconcile.NewCache(t.Cluster.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		sources:  cidrSources{kube: t.Cluster.Kube(), ciliumConfig: cmp.Or(c.CiliumConfigMap, defaultCiliumConfigMapName)},
+		queue:    reconcile.NewQueue[string](ctx, "coordinators"),
+		log:      t.Log,
+	}
+	changed := func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(queueKeyWriteStatus) }
+	refresh := func(ctx context.Context) {
+		for clock.Sleep(ctx, cmp.Or(c.RefreshInterval, defaultRefreshInterval), nil) {
+			r.queue.Add(queueKeyRefreshCIDRs)
+		}
+	}
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.informer.RunWithContext},
+		Needs: []watch.Cache{r.informer},
+		Begin: func() error { return r.informer.On(changed, nil) },
+		Work:  append(r.queue.Workers(1, t.Log, r.reconcile), refresh),
 	}
 }
 

@@ -1,7 +1,6 @@
 package clustercidr_test
 
 import (
-	"log/slog"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -37,7 +35,7 @@ func TestServiceRangeIsFoundWithOnlyAnAPIServer(t *testing.T) {
 	client := apitest.Must[*cluster.Client](t)(cluster.New(cluster.NewRESTConfig(config, "holdfast-test"), nil))
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
-	running.Go(func() { clustercidr.Run(t.Context(), client, "", 0, slog.New(slog.DiscardHandler)) })
+	running.Go(func() { runDuty(t.Context(), t, client, 0) })
 	apitest.Eventually(t, func() string {
 		sc := apitest.Must[*v2beta1.SpiderCoordinator](t)(client.Kinds().Coordinators().Get(t.Context(), "default", metav1.GetOptions{}))
 		if strings.Join(sc.Status.ServiceCIDR, ",") != serviceRange {

@@ -30,11 +30,9 @@ const (
 	recentPodLifetime = 10 * time.Minute
 )
 
-// Config holds the dependencies and settings of [Run].
+// Config holds the dependencies and settings of the duty.
 type Config struct {
-	Kube     *kube.Clients
 	Metadata metadata.Interface
-	Caches   *reconcile.Caches
 	// OnlyKeptAreRecorded is set if only the pods that keep their addresses get a SpiderEndpoint.
 	OnlyKeptAreRecorded bool
 }
@@ -42,29 +40,31 @@ type Config struct {
 // reconciler keeps the slices of all annotated Services up to date. The keys of its queue are their namespace/name.
 type reconciler struct {
 	Config
+	Kube      *kube.Clients
+	Caches    *reconcile.Caches
 	queue     reconcile.Queue[string]
 	ownSlices watch.Informer[*writtenSlice]
 	// recentMachines maps the pods that were read lately to the names of their virtual machines.
 	recentMachines *utilcache.LRUExpireCache
 	// recentInterfaces maps the interfaces whose networks were read lately to their problems.
 	recentInterfaces *utilcache.LRUExpireCache
-	// watches counts the goroutines of all watches.
+	// watches counts the goroutines of the watches that the workers have started.
 	watches sync.WaitGroup
 
 	mu         sync.Mutex
 	namespaces map[string]*trackedNamespace
 }
 
-// Run writes the EndpointSlices of annotated Services until ctx ends.
-func Run(ctx context.Context, c Config, log *slog.Logger) {
-	newReconciler(ctx, c).run(ctx, log)
+// Duty writes the EndpointSlices of annotated Services.
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	return newReconciler(ctx, c, t).duty(t.Log)
 }
 
-func newReconciler(ctx context.Context, c Config) *reconciler {
+func newReconciler(ctx context.Context, c Config, t reconcile.Term) *reconciler {
 	return &reconciler{
-		Config: c, queue: reconcile.NewQueue[string](ctx, "dns"), namespaces: map[string]*trackedNamespace{},
+		Config: c, Kube: t.Cluster.Kube(), Caches: t.Caches, queue: reconcile.NewQueue[string](ctx, "dns"), namespaces: map[string]*trackedNamespace{},
 		recentMachines: utilcache.NewLRUExpireCache(maxRecentPods), recentInterfaces: utilcache.NewLRUExpireCache(maxRecentPods),
-		ownSlices: watch.NewDecodingInformer(c.Kube.EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, decodeWrittenSlice, watch.Options[*writtenSlice]{
+		ownSlices: watch.NewDecodingInformer(t.Cluster.Kube().EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, decodeWrittenSlice, watch.Options[*writtenSlice]{
 			Narrow: func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelManagedBy + "=" + managerName },
 			Indexers: cache.TypedIndexers[*writtenSlice]{
 				indexByService: func(s *writtenSlice) ([]string, error) { return []string{serviceKeyOfSlice(s)}, nil },
@@ -73,32 +73,31 @@ func newReconciler(ctx context.Context, c Config) *reconciler {
 	}
 }
 
-func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
-	defer r.watches.Wait()
-	defer r.stopSourceWatches()
-	defer r.queue.ShutDown()
-	r.watches.Go(func() { r.ownSlices.RunWithContext(ctx) })
-	r.watches.Go(func() { r.watchMirroredSlices(ctx) })
+func (r *reconciler) duty(log *slog.Logger) reconcile.Duty {
 	listed := make(chan struct{})
-	r.watches.Go(func() { r.watchServices(ctx, sync.OnceFunc(func() { close(listed) })) })
-	select {
-	case <-ctx.Done():
-	case <-listed: // A Service that was fetched before the first list would be fetched again.
-	}
-	// An incomplete cache of SpiderEndpoints or IPBlocks would remove addresses from the slices.
-	if !watch.WaitForCacheSync(ctx, r.ownSlices, r.Caches.Endpoints, r.Caches.Blocks) {
-		return
-	}
+	watchServices := func(ctx context.Context) { r.watchServices(ctx, sync.OnceFunc(func() { close(listed) })) }
 	enqueueOwner := func(s *writtenSlice) { r.queue.Add(serviceKeyOfSlice(s)) }
-	err := errors.Join(
-		r.ownSlices.On(func(_, is *writtenSlice) { enqueueOwner(is) }, enqueueOwner),
-		r.Caches.Blocks.On(func(_, is *ipblock.Object) { r.enqueueUsersOfBlock(is) }, r.enqueueUsersOfBlock),
-		r.Caches.Endpoints.On(func(_, is *holder.Endpoint) { r.enqueueUsersOfRecord(is) }, r.enqueueUsersOfRecord))
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
+	work := func(ctx context.Context) {
+		defer r.watches.Wait()
+		defer r.stopSourceWatches()
+		select {
+		case <-ctx.Done():
+		case <-listed: // A Service that was fetched before the first list would be fetched again.
+			r.queue.RunWorkers(ctx, workerCount, log, func(ctx context.Context, key string) (bool, error) { return false, r.syncService(ctx, key) })
+		}
 	}
-	r.queue.RunWorkers(ctx, workerCount, log, func(ctx context.Context, key string) (bool, error) { return false, r.syncService(ctx, key) })
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.ownSlices.RunWithContext, r.watchMirroredSlices, watchServices},
+		// An incomplete cache of SpiderEndpoints or IPBlocks would remove addresses from the slices.
+		Needs: []watch.Cache{r.ownSlices, r.Caches.Endpoints, r.Caches.Blocks},
+		Begin: func() error {
+			return errors.Join(
+				r.ownSlices.On(func(_, is *writtenSlice) { enqueueOwner(is) }, enqueueOwner),
+				r.Caches.Blocks.On(func(_, is *ipblock.Object) { r.enqueueUsersOfBlock(is) }, r.enqueueUsersOfBlock),
+				r.Caches.Endpoints.On(func(_, is *holder.Endpoint) { r.enqueueUsersOfRecord(is) }, r.enqueueUsersOfRecord))
+		},
+		Work: []reconcile.Loop{work},
+	}
 }
 
 // stopSourceWatches stops the watches that the workers have started. The workers must have ended.

@@ -96,13 +96,12 @@ func (s *site) startController(observe func(*http.Request)) (r *reconciler, stop
 			return apitest.Transport(func(r *http.Request) (*http.Response, error) { observe(r); return next.RoundTrip(r) })
 		})
 	}
-	r = newReconciler(ctx, Config{
-		Kube: apitest.Must[*cluster.Client](s)(cluster.New(config, nil)).Kube(), Metadata: metadata.NewForConfigOrDie(config), Caches: caches,
-	})
+	client := apitest.Must[*cluster.Client](s)(cluster.New(config, nil))
+	r = newReconciler(ctx, Config{Metadata: metadata.NewForConfigOrDie(config)}, reconcile.Term{Cluster: client, Caches: caches})
 	var wg sync.WaitGroup
 	wg.Go(func() { caches.Endpoints.RunWithContext(ctx) })
 	wg.Go(func() { caches.Blocks.RunWithContext(ctx) })
-	wg.Go(func() { r.run(ctx, slog.New(slog.NewTextHandler(s.Output(), nil))) })
+	wg.Go(func() { apitest.Check(s, r.duty(slog.New(slog.NewTextHandler(s.Output(), nil))).Run(ctx)) })
 	stop = func() { cancel(); wg.Wait() }
 	s.Cleanup(stop)
 	return r, stop

@@ -42,17 +42,18 @@ type reconciler struct {
 	log     *slog.Logger
 }
 
-// Run ends the leases of each node that has been deleted, replaced or out of service for holdDown. It returns
-// when ctx ends.
-func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
+// Config holds the settings of the duty.
+type Config struct{ HoldDown time.Duration }
+
+// Duty ends the leases of each node that has been deleted, replaced or out of service for HoldDown.
+func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	c := t.Cluster
 	r := &reconciler{
-		blocks:    caches.Blocks,
-		nodes:     caches.Nodes,
-		endpoints: caches.Endpoints,
-		poolOf:    caches.PoolOf,
+		blocks: t.Blocks, nodes: t.Nodes, endpoints: t.Endpoints, poolOf: t.PoolOf, metrics: t.Metrics, events: t.Events, log: t.Log,
+		queue: reconcile.NewQueue[lease.Node](ctx, "fence"),
 		fencer: Fencer{
 			Cluster:  c,
-			HoldDown: holdDown,
+			HoldDown: conf.HoldDown,
 			Now:      time.Now,
 			Node:     func(ctx context.Context, name string) (*corev1.Node, error) { return readNode(ctx, c, name) },
 			Access:   func() NamespaceMayUseFunc { return (&holder.NamespaceAccessChecker{Cluster: c}).NamespaceMayUse },
@@ -60,20 +61,12 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 				return cluster.ListPodsOnNode(ctx, c.Kube(), node)
 			},
 		},
-		queue:   reconcile.NewQueue[lease.Node](ctx, "fence"),
-		metrics: metrics,
-		events:  caches.Events,
-		log:     log,
 	}
-	defer r.queue.ShutDown()
-	if !watch.WaitForCacheSync(ctx, r.blocks, r.nodes, r.endpoints) {
-		return
+	return reconcile.Duty{
+		Needs: []watch.Cache{r.blocks, r.nodes, r.endpoints},
+		Begin: r.addEventHandlers,
+		Work:  r.queue.Workers(1, t.Log, r.reconcile),
 	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
 }
 
 func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node, error) {

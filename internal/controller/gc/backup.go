@@ -19,23 +19,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// RestoreErasedStatuses writes the status of a SpiderEndpoint again if applying an export has erased it, until ctx
-// ends. kubectl replace does that, and so does a server-side apply to an endpoint without managed fields.
-func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
+// RestoreErasedStatuses is the duty that writes the status of a SpiderEndpoint again if applying an export has erased
+// it. kubectl replace does that, and so does a server-side apply to an endpoint without managed fields.
+func RestoreErasedStatuses(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	queue := reconcile.NewQueue[*holder.Endpoint](ctx, "erased")
-	defer queue.ShutDown()
-	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
+	changed := func(was, is *holder.Endpoint) {
 		if was != nil && was.Record.Sticky && was.Record.Node != "" && was.UID == is.UID && cluster.AwaitsFirstPod(&is.Record) {
 			queue.Add(was)
 		}
-	}, func(*holder.Endpoint) {})
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
 	}
-	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
-		return false, restoreErasedStatus(ctx, c, caches, was)
-	})
+	return reconcile.Duty{
+		Begin: func() error { return t.Endpoints.On(changed, nil) },
+		Work: queue.Workers(queueWorkerCount, t.Log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
+			return false, restoreErasedStatus(ctx, t.Cluster, t.Caches, was)
+		}),
+	}
 }
 
 // omitsPinnedAddress reports whether an earlier state of an endpoint lacks an address that is pinned to its identity. A
@@ -80,23 +78,23 @@ func restoreErasedStatus(ctx context.Context, c *cluster.Client, caches *reconci
 // oldCRDRetryDelay is how often the controller checks whether the CRD of SpiderEndpoints has got spec.backup.
 const oldCRDRetryDelay = 10 * time.Minute
 
-// CopyAddressesForBackups sets spec.backup of the SpiderEndpoints that agents of earlier releases have written, until
-// ctx ends. Current agents write that field together with the status, so their endpoints cost no request.
-func CopyAddressesForBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
+// CopyAddressesForBackups is the duty that sets spec.backup of the SpiderEndpoints that agents of earlier releases have
+// written. Current agents write that field together with the status, so their endpoints cost no request.
+func CopyAddressesForBackups(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	queue := reconcile.NewQueue[struct{}](ctx, "backups")
-	defer queue.ShutDown()
 	queue.MinRequeueDelay = oldCRDRetryDelay
-	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
+	changed := func(was, is *holder.Endpoint) {
 		resynced := was != nil && was.ResourceVersion == is.ResourceVersion
 		if is.MissingBackup != nil && !resynced {
 			queue.AddAfter(struct{}{}, unneededAddressCheckDelay)
 		}
-	}, func(*holder.Endpoint) {})
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
 	}
-	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, _ struct{}) (bool, error) { return copyMissingBackups(ctx, c, caches, log) })
+	return reconcile.Duty{
+		Begin: func() error { return t.Endpoints.On(changed, nil) },
+		Work: queue.Workers(1, t.Log, func(ctx context.Context, _ struct{}) (bool, error) {
+			return copyMissingBackups(ctx, t.Cluster, t.Caches, t.Log)
+		}),
+	}
 }
 
 // copyMissingBackups sets spec.backup wherever it is outdated. It stops at the first endpoint whose copy the API server

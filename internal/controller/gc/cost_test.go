@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
+	"github.com/holdfast-ipam/holdfast/internal/controller/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
@@ -124,13 +124,13 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 
-	holder := pins.NewIPAMClaimPinner(t.Context(), fleet.Client, &reconcile.Caches{})
+	holder := ipamclaims.NewPinner(reconcile.Term{Cluster: fleet.Client, Caches: &reconcile.Caches{}}, false)
 	holder.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { holder.IPAMClaims.RunWithContext(t.Context()) })
 	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true, Kinds: identity.StablePodOwnerKinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
-	r := &reconciler{cluster: c, Caches: reconcile.NewCaches(t.Context(), c, 0)} // They stay empty, as if they had seen each deletion.
+	r := &reconciler{Term: reconcile.Term{Cluster: c, Caches: reconcile.NewCaches(t.Context(), c, 0)}} // They stay empty, as if they had seen each deletion.
 	collector := &Collector{
 		Cluster: c, StatefulSet: r.fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
 		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Pod: NewPodLookup(c, rules), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,

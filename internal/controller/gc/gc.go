@@ -20,25 +20,21 @@ package gc
 
 import (
 	"context"
-	"log/slog"
+	"errors"
+	"net/netip"
 	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/holdfast-ipam/holdfast/internal/assignment"
-	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/keep"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -77,57 +73,51 @@ type cleanupTask struct {
 
 // reconciler watches the informer caches, and queues the objects that the [Collector] has to check.
 type reconciler struct {
-	*reconcile.Caches
-	cluster       *cluster.Client
+	reconcile.Term
 	identityRules identity.AddressKeepingRules
 	collector     Collector
 	queue         reconcile.Queue[cleanupTask]
-	events        record.EventRecorder
-	metrics       *metrics.Cluster
 	policies      policyMemory
-	log           *slog.Logger
 }
 
-// Run removes unneeded pins, SpiderEndpoints and IPBlocks until ctx ends. owners decides which pods and
-// virtual machines keep their addresses. metrics counts the released addresses.
-func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingRules, surveyor *survey.Surveyor,
-	holder *pins.IPAMClaimPinner, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
+// Config holds the settings of the duty.
+type Config struct {
+	// Identities decides which pods and virtual machines keep their addresses.
+	Identities identity.AddressKeepingRules
+	// IPAMClaims is [Collector.IPAMClaims].
+	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (lease.Holder, bool, error)
+}
+
+// Duty removes unneeded pins, SpiderEndpoints and IPBlocks.
+func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	c, owners := t.Cluster, conf.Identities
 	r := &reconciler{
-		Caches: caches, cluster: c, identityRules: owners,
-		queue:  reconcile.NewQueue[cleanupTask](ctx, "gc"),
-		events: caches.Events, metrics: metrics,
+		Term: t, identityRules: owners, queue: reconcile.NewQueue[cleanupTask](ctx, "gc"),
 		policies: policyMemory{policies: map[string]rememberedPolicy{}},
-		log:      log,
 	}
-	defer r.queue.ShutDown()
 	r.collector = Collector{
 		Cluster:     c,
 		StatefulSet: r.fetchStatefulSet,
 		Machine:     NewVirtualMachineLookup(c.Kube().REST(), owners.Machines),
-		IPAMClaims:  holder.FindByAddress,
+		IPAMClaims:  conf.IPAMClaims,
 		Owner:       NewWantedPodsLookup(c.Kube().REST(), owners),
 		Pod:         NewPodLookup(c, owners),
 		HasPins:     r.hasPins,
 		Stateless:   !owners.StatefulSets,
-		Surveyed:    surveyor.FetchNeedsNoFirstSurvey,
+		Surveyed:    t.Surveyor.FetchNeedsNoFirstSurvey,
 	}
 	r.queue.MinRequeueDelay = statusChangeBatchDelay
-	if err := r.followDeletionsOfStatefulSets(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
+	followErr := r.followDeletionsOfStatefulSets()
+	return reconcile.Duty{
+		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.StatefulSets}, // Incomplete caches would make every pin seem unneeded.
+		Begin: func() error {
+			for _, e := range r.Endpoints.All() {
+				panics.Run(ctx, "gc", e, func() { r.rememberMissedOrphaning(e) })
+			}
+			return errors.Join(followErr, r.addEventHandlers())
+		},
+		Work: r.queue.Workers(queueWorkerCount, t.Log, r.reconcile),
 	}
-	// Incomplete caches would make every pin seem unneeded.
-	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
-		return
-	}
-	for _, e := range r.Endpoints.All() {
-		panics.Run(ctx, "gc", e, func() { r.rememberMissedOrphaning(e) })
-	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	r.queue.RunWorkers(ctx, queueWorkerCount, log, r.reconcile)
 }
 
 func (r *reconciler) addEventHandlers() error {
@@ -161,8 +151,7 @@ func (r *reconciler) addEventHandlers() error {
 				return
 			}
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
-		},
-		func(*reconcile.StatefulSet) {})
+		}, nil)
 	if err != nil {
 		return err
 	}
@@ -325,7 +314,7 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 	}
 	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
 	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
-		if stays, err := isPodAlive(ctx, r.cluster, &deleted.Record); err != nil || !stays {
+		if stays, err := isPodAlive(ctx, r.Cluster, &deleted.Record); err != nil || !stays {
 			return err
 		}
 	}
@@ -356,11 +345,11 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 		return false, nil
 	}
 	done, err := r.collector.RemoveUnneededPins(ctx, i.block, r.pinMayBeUnneeded)
-	r.metrics.CountReleasedPins(len(done.Removed))
+	r.Metrics.CountReleasedPins(len(done.Removed))
 	var pods []Pod
 	for _, p := range done.Removed {
 		endpoint, _ := r.Endpoints.Get(p.Holder().Key())
-		assignment.LogRemovedPin(r.log, p, endpoint, r.PoolOf)
+		assignment.LogRemovedPin(r.Log, p, endpoint, r.PoolOf)
 		if pod := (Pod{p.Identity.Namespace, p.Identity.Pod}); !slices.Contains(pods, pod) {
 			pods = append(pods, pod)
 		}
@@ -371,10 +360,10 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 		r.queue.AddAfter(cleanupTask{namespace: p.Namespace, pod: p.Name}, reconcile.InitialRetryDelay)
 	}
 	if unread != nil {
-		r.log.Debug("some endpoints are left for another time", "block", i.block, "err", unread)
+		r.Log.Debug("some endpoints are left for another time", "block", i.block, "err", unread)
 	}
 	if done.Deleted {
-		r.log.Debug("deleted an empty block", "block", i.block)
+		r.Log.Debug("deleted an empty block", "block", i.block)
 	}
 	return len(done.Waiting) > 0, err
 }

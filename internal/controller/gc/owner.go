@@ -84,7 +84,7 @@ func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 // handles the pods whose addresses end with the pod. Pools need the endpoint to count their used addresses,
 // and so do the checks that protect pools in use.
 func (r *reconciler) restoreRunningPodEndpoint(ctx context.Context, deleted lease.Endpoint) error {
-	pod, err := r.cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
+	pod, err := r.Cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil

@@ -60,12 +60,12 @@ func (r *reconciler) followRequest(ctx context.Context, key string) (again bool,
 	case verdict != keep.Released:
 		return verdict == keep.UntilPodEnds, nil
 	}
-	if err := r.cluster.DeleteEndpoint(ctx, e.Record); err != nil {
+	if err := r.Cluster.DeleteEndpoint(ctx, e.Record); err != nil {
 		return false, fmt.Errorf("end the request of endpoint %s: %w", key, err)
 	}
 	about := &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderEndpoint", Namespace: e.Namespace, Name: e.Name, UID: e.UID}
 	for _, a := range e.Record.Addresses {
-		r.events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored",
+		r.Events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored",
 			"%s is no longer kept for %s of %s: its workload was deleted or scaled down before a pod used the address", a.Addr, a.Interface, e.Name)
 	}
 	return false, nil

@@ -153,7 +153,7 @@ func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key str
 
 // annotateEndpoint patches annotations of an endpoint, if it is unchanged.
 func (r *reconciler) annotateEndpoint(ctx context.Context, e *holder.Endpoint, annotations map[string]*string) error {
-	_, err := kube.PatchField(ctx, r.cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", annotations)
+	_, err := kube.PatchField(ctx, r.Cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", annotations)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("note on endpoint %s/%s how long its addresses are kept: %w", e.Namespace, e.Name, reconcile.WrapIfWriteConflict(err))
 	}
@@ -180,5 +180,5 @@ func (r *reconciler) warnOfInvalidRetentionPolicy(key string) {
 		return
 	}
 	about := &corev1.ObjectReference{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: set.Namespace, Name: set.Name, UID: set.UID}
-	r.events.Eventf(about, corev1.EventTypeWarning, "AddressRetention", "annotation %s: %s", identity.RetentionAnnotation, fault)
+	r.Events.Eventf(about, corev1.EventTypeWarning, "AddressRetention", "annotation %s: %s", identity.RetentionAnnotation, fault)
 }

@@ -77,7 +77,7 @@ func (r *reconciler) followDeletionsOfStatefulSets() error {
 // fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
 // StatefulSet it returns the remembered retention policy.
 func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name string) (keep.StatefulSet, error) {
-	set, err := r.cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
+	set, err := r.Cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
 		return keep.StatefulSetOf(set), nil
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -55,7 +55,8 @@ func (n *networks) render(t *testing.T, trusted string) (end func()) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		multus.Run(ctx, n.controller, trusted, kube.NewEventRecorder(ctx, n.controller.Kube(), ""), slog.New(slog.NewTextHandler(t.Output(), nil)))
+		term := reconcile.Term{Cluster: n.controller, Caches: reconcile.NewCaches(ctx, n.controller, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+		apitest.Check(t, multus.Config{TrustedNamespaces: trusted}.Duty(ctx, term).Run(ctx))
 	}()
 	end = func() { cancel(); <-ended }
 	t.Cleanup(end)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"sync"
 	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -24,7 +23,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -54,9 +52,15 @@ type reconciler struct {
 	trustedNamespaces string
 }
 
-// Run keeps a NetworkAttachmentDefinition for each SpiderMultusConfig until ctx ends. It first waits until
-// the NetworkAttachmentDefinition CRD is installed. trustedNamespaces is passed to [CheckNamespaceMayChangeNodes].
-func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, events record.EventRecorder, log *slog.Logger) {
+// Config holds the settings of the duty.
+type Config struct {
+	// TrustedNamespaces is passed to [CheckNamespaceMayChangeNodes].
+	TrustedNamespaces string
+}
+
+// Duty keeps a NetworkAttachmentDefinition for each SpiderMultusConfig, once Multus' CRD is installed.
+func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	c := t.Cluster
 	r := &reconciler{
 		kube: c.Kube(), kinds: c.Kinds(),
 		configs: reconcile.NewSlimCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, stubLargeConfig, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
@@ -66,25 +70,24 @@ func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, event
 			indexByOwnerUID: ownerIndexKeys,
 		}),
 		queue:  reconcile.NewQueue[string](ctx, "networks"),
-		events: events,
-		log:    log, trustedNamespaces: trustedNamespaces,
+		events: t.Events, log: t.Log, trustedNamespaces: conf.TrustedNamespaces,
 	}
-	defer r.queue.ShutDown()
-	if !r.waitForMultusCRD(ctx) {
-		return
+	watchDefinitions := func(ctx context.Context) {
+		if r.waitForMultusCRD(ctx) {
+			r.definitions.RunWithContext(ctx)
+		}
 	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { r.configs.RunWithContext(ctx) })
-	wg.Go(func() { r.definitions.RunWithContext(ctx) })
-	if !watch.WaitForCacheSync(ctx, r.configs, r.definitions) {
-		return
+	watchConfigs := func(ctx context.Context) {
+		if watch.WaitForCacheSync(ctx, r.definitions) {
+			r.configs.RunWithContext(ctx)
+		}
 	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{watchDefinitions, watchConfigs},
+		Needs: []watch.Cache{r.configs, r.definitions},
+		Begin: r.addEventHandlers,
+		Work:  r.queue.Workers(1, t.Log, r.reconcile),
 	}
-	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
 }
 
 // waitForMultusCRD waits until NetworkAttachmentDefinitions can be listed, and returns false if ctx ends

@@ -70,10 +70,9 @@ func (n *tenant) start(settings Settings, refresh time.Duration) {
 	delays := timing{settle: 10 * time.Millisecond, podListUpdate: 50 * time.Millisecond, refresh: refresh, crdPoll: time.Second}
 	var wg sync.WaitGroup
 	n.Cleanup(wg.Wait)
+	duty := settings.dutyWithTiming(n.Context(), reconcile.Term{Cluster: api, Caches: caches, Log: slog.New(slog.NewTextHandler(n.Output(), nil))}, delays)
 	wg.Go(func() { caches.Run(n.Context()) })
-	wg.Go(func() {
-		newReconciler(n.Context(), api.Kube(), settings, delays, caches).run(n.Context(), slog.New(slog.NewTextHandler(n.Output(), nil)))
-	})
+	wg.Go(func() { apitest.Check(n, duty.Run(n.Context())) })
 }
 
 func (n *tenant) record(r *http.Request) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -64,15 +63,15 @@ type watchedNamespace struct {
 	warnings map[types.UID]writtenWarning
 }
 
-// Run keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface, until ctx ends.
-func Run(ctx context.Context, client *kube.Clients, settings Settings, caches *reconcile.Caches, log *slog.Logger) {
-	delays := timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute, crdPoll: 30 * time.Second}
-	newReconciler(ctx, client, settings, delays, caches).run(ctx, log)
+// Duty keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface.
+func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	return s.dutyWithTiming(ctx, t, timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute, crdPoll: 30 * time.Second})
 }
 
-func newReconciler(ctx context.Context, client *kube.Clients, settings Settings, delays timing, caches *reconcile.Caches) *reconciler {
-	return &reconciler{
-		kube: client, settings: settings, timing: delays, caches: caches,
+func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays timing) reconcile.Duty {
+	client := t.Cluster.Kube()
+	r := &reconciler{
+		kube: client, settings: s, timing: delays, caches: t.Caches,
 		policies: watch.NewDecodingInformer(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, decodePolicy, watch.Options[*networkPolicy]{
 			Indexers: cache.TypedIndexers[*networkPolicy]{
 				indexByNamespace: func(p *networkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
@@ -84,23 +83,18 @@ func newReconciler(ctx context.Context, client *kube.Clients, settings Settings,
 		queue:   reconcile.NewQueue[string](ctx, "networkpolicies"),
 		watched: map[string]*watchedNamespace{},
 	}
-}
-
-func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
-	defer r.queue.ShutDown()
-	defer r.informers.Wait()
-	r.informers.Go(func() { r.policies.RunWithContext(ctx) })
-	r.informers.Go(func() { r.watchDefinitions(ctx) })
-	if !watch.WaitForCacheSync(ctx, r.policies, r.caches.Endpoints, r.caches.Blocks) {
-		return
+	work := func(ctx context.Context) {
+		defer r.informers.Wait()
+		r.queue.RunWorkers(ctx, 1, t.Log, func(limited context.Context, namespace string) (bool, error) {
+			return false, r.reconcile(limited, ctx, namespace)
+		})
 	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.policies.RunWithContext, r.watchDefinitions},
+		Needs: []watch.Cache{r.policies, t.Endpoints, t.Blocks},
+		Begin: r.addEventHandlers,
+		Work:  []reconcile.Loop{work},
 	}
-	r.queue.RunWorkers(ctx, 1, log, func(limited context.Context, namespace string) (bool, error) {
-		return false, r.reconcile(limited, ctx, namespace)
-	})
 }
 
 // watchDefinitions runs the informer of NetworkAttachmentDefinitions as soon as their CRD is installed.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -86,15 +85,11 @@ type awaitedAddressPinner struct {
 	warnings map[survey.Request]string
 }
 
-// RunAwaited pins the addresses of endpoints from an export or a backup, until ctx ends. It makes no request while all
-// these addresses are pinned or refused.
-func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, caches *reconcile.Caches, log *slog.Logger) {
-	if !watch.WaitForCacheSync(ctx, caches.Blocks, caches.Endpoints) {
-		return
-	}
-	p := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: surveyor, awaiting: map[string]bool{}}
+// PinAwaitedAddresses is the duty that pins the addresses of endpoints from an export or a backup. It makes no request
+// while all these addresses are pinned or refused.
+func PinAwaitedAddresses(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	p := &awaitedAddressPinner{Caches: t.Caches, cluster: t.Cluster, surveyor: t.Surveyor, awaiting: map[string]bool{}}
 	queue := reconcile.NewQueue[struct{}](ctx, "awaited")
-	defer queue.ShutDown()
 	track := func(e *holder.Endpoint, awaits bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -104,19 +99,19 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 			queue.AddAfter(struct{}{}, reconcile.InitialRetryDelay)
 		}
 	}
-	err := caches.Endpoints.On(
-		func(_, is *holder.Endpoint) { track(is, cluster.AwaitsFirstPod(&is.Record)) },
-		func(was *holder.Endpoint) { track(was, false) })
-	err = errors.Join(err, caches.Blocks.On(func(_, is *ipblock.Object) {
+	endpointChanged := func(_, is *holder.Endpoint) { track(is, cluster.AwaitsFirstPod(&is.Record)) }
+	blockChanged := func(_, is *ipblock.Object) {
 		if slices.ContainsFunc(is.Block.Pins, func(pin lease.Pin) bool { return pin.Holder().Kind == lease.HolderNode }) {
 			queue.AddAfter(struct{}{}, reconcile.InitialRetryDelay) // The node may have overruled a request.
 		}
-	}, func(*ipblock.Object) {}))
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
 	}
-	queue.RunWorkers(ctx, 1, log, p.reconcile)
+	return reconcile.Duty{
+		Needs: []watch.Cache{t.Blocks, t.Endpoints},
+		Begin: func() error {
+			return errors.Join(t.Endpoints.On(endpointChanged, func(was *holder.Endpoint) { track(was, false) }), t.Blocks.On(blockChanged, nil))
+		},
+		Work: queue.Workers(1, t.Log, p.reconcile),
+	}
 }
 
 // reconcile handles all awaiting endpoints at once, because they share pools and blocks. again is set until the

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
@@ -30,7 +31,7 @@ type tally struct {
 	// metered is the client of the lookups.
 	metered *cluster.Client
 	meter   *apitest.Meter
-	holder  *IPAMClaimPinner
+	holder  *ipamclaims.Pinner
 	round   byte
 
 	lookups []string
@@ -105,12 +106,12 @@ func (y *tally) pinsOfPods() {
 }
 
 // ipamClaims counts the requests during the life of an IPAMClaim.
-func (y *tally) ipamClaims() {
+func (y *tally) ipamClaims(caches *reconcile.Caches) {
 	h, addr := y.holder, y.addr(1, 16)
 	name, prefix := y.name(addr), lease.BlockOf(addr)
 	cached := func() bool { _, ok := h.IPAMClaims.Get("default/" + name); return ok }
 	reconcileBlock := func(lookup, want string) {
-		_, err := h.reconcile(y.Context(), prefix)
+		_, err := h.Reconcile(y.Context(), prefix)
 		y.must(err)
 		y.count(lookup)
 		y.wantPin(addr, want)
@@ -118,7 +119,7 @@ func (y *tally) ipamClaims() {
 	y.must(y.fleet.Claim(y.Context(), name, addr))
 	y.await("the claim", cached)
 	reconcileBlock("a new claim gets its pin", name)
-	y.await("the pin", func() bool { _, ok := h.blocks.Get(lease.Name(prefix)); return ok })
+	y.await("the pin", func() bool { _, ok := caches.Blocks.Get(lease.Name(prefix)); return ok })
 	reconcileBlock("a claim has its pin", name)
 	if holder, _, err := h.FindByAddress(y.Context(), "default", addr); err != nil || holder != ipamclaim.PinHolder("default", name) {
 		y.Errorf("%s is named by %s, %v", addr, holder, err)
@@ -211,26 +212,23 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))
 	apitest.Must[*v2beta1.SpiderIPPool](t)(apitest.CreatePool(t.Context(), fleet.Kinds(), pool.Name, pool.Spec))
 
-	h := NewIPAMClaimPinner(t.Context(), fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
+	caches := reconcile.NewCaches(t.Context(), fleet.Client, 0)
+	h := ipamclaims.NewPinner(reconcile.Term{Cluster: fleet.Client, Caches: caches}, false)
 	h.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	t.Cleanup(h.queue.ShutDown)
 	wg.Go(func() { h.IPAMClaims.RunWithContext(t.Context()) })
-	wg.Go(func() { h.Pools.RunWithContext(t.Context()) })
-	wg.Go(func() { h.blocks.RunWithContext(t.Context()) })
-	awaited := &awaitedAddressPinner{
-		Caches: reconcile.NewCaches(t.Context(), fleet.Client, 0), cluster: c, surveyor: survey.New(c, identity.AddressKeepingRules{}), awaiting: map[string]bool{},
-	}
-	awaited.Blocks = h.blocks
+	wg.Go(func() { caches.Pools.RunWithContext(t.Context()) })
+	wg.Go(func() { caches.Blocks.RunWithContext(t.Context()) })
+	awaited := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: survey.New(c, identity.AddressKeepingRules{}), awaiting: map[string]bool{}}
 	wg.Go(func() { awaited.Endpoints.RunWithContext(t.Context()) })
 
 	measure := func(round byte, size int) (*tally, apitest.Cost) {
 		y := &tally{T: t, fleet: fleet, metered: c, meter: &m, holder: h, round: round}
 		fleet.Grow(t, size)
-		y.await("their first lists", func() bool { return h.IPAMClaims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
+		y.await("their first lists", func() bool { return h.IPAMClaims.HasSynced() && caches.Pools.HasSynced() && caches.Blocks.HasSynced() })
 		y.pinsOfPods()
-		y.ipamClaims()
+		y.ipamClaims(caches)
 		y.awaitedAddress(awaited)
 		return y, y.survey()
 	}

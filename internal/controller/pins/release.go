@@ -1,6 +1,5 @@
-// Package pins manages the pins that belong to neither a StatefulSet nor a virtual machine. It removes the
-// pins of single pods that have ended (release.go), and pins the addresses that IPAMClaims list
-// (ipamclaims.go).
+// Package pins removes the pins of single pods that have ended (release.go), and pins the addresses that endpoints
+// from an export or a backup ask for (awaited.go).
 package pins
 
 import (
@@ -16,7 +15,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/assignment"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -31,24 +29,22 @@ import (
 // needs that time to stop the containers of a force-deleted pod.
 const DefaultCheckPeriod = 30 * time.Second
 
-// Run periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
-// request while there is no such pin. It returns when ctx is done.
-func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, period time.Duration, log *slog.Logger) {
-	if !watch.WaitForCacheSync(ctx, caches.Blocks) {
-		return
-	}
+// Config holds the settings of the duty.
+type Config struct{ CheckPeriod time.Duration }
+
+// Duty periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
+// request while there is no such pin.
+func (c Config) Duty(_ context.Context, t reconcile.Term) reconcile.Duty {
 	missed := map[lease.Pin]bool{}
-	for ctx.Err() == nil {
-		panics.Run(ctx, "pins", "all", func() {
-			next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, caches.PoolOf, log)
-			if err != nil && ctx.Err() == nil {
-				log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
-			} else {
-				missed = next
-			}
-		})
-		clock.Sleep(ctx, period, nil)
+	check := func(ctx context.Context) {
+		next, err := releasePinsOfEndedPods(ctx, t.Cluster, pinsThatMayExpire(t.Caches), missed, t.PoolOf, t.Log)
+		if err != nil && ctx.Err() == nil {
+			t.Log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
+		} else {
+			missed = next
+		}
 	}
+	return reconcile.Duty{Needs: []watch.Cache{t.Blocks}, Work: []reconcile.Loop{reconcile.Every(c.CheckPeriod, "pins", check)}}
 }
 
 // pinsThatMayExpire returns the cached pins that last only as long as one pod. It also returns the pins for

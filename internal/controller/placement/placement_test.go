@@ -76,12 +76,13 @@ func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) *admiss
 	})
 	ctx, client := t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	settings := affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil)}
-	c := Config{Kube: client.Kube(), Caches: reconcile.NewCaches(ctx, client, 0), Reader: admission.NewAffinityReader(client, settings, nil), Namespace: "kube-system"}
+	term := reconcile.Term{Cluster: client, Caches: reconcile.NewCaches(ctx, client, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	c := Config{Reader: admission.NewAffinityReader(client, settings, nil), Namespace: "kube-system"}
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
-	running.Go(func() { c.Caches.Run(ctx) })
+	running.Go(func() { term.Caches.Run(ctx) })
 	running.Go(func() { c.Reader.Run(ctx) })
-	running.Go(func() { Run(ctx, c, slog.New(slog.NewTextHandler(t.Output(), nil))) })
+	running.Go(func() { apitest.Check(t, c.Duty(ctx, term).Run(ctx)) })
 	return c.Reader
 }
 

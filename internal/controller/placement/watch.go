@@ -38,10 +38,8 @@ const (
 	indexByNetwork = "network"
 )
 
-// Config holds the dependencies and settings of [Run].
+// Config holds the dependencies and settings of the duty.
 type Config struct {
-	Kube   *kube.Clients
-	Caches *reconcile.Caches
 	// Reader is the one of the webhook.
 	Reader *admission.AffinityReader
 	// Namespace is Holdfast's own, whose pods get no affinity.
@@ -53,6 +51,8 @@ type Config struct {
 // reconciler checks the waiting pods. The keys of its queue are their namespace/name.
 type reconciler struct {
 	Config
+	Kube   *kube.Clients
+	Caches *reconcile.Caches
 	log    *slog.Logger
 	queue  reconcile.Queue[string]
 	events *reconcile.LastingEvents
@@ -106,33 +106,31 @@ func ownerKeyOf(pod *corev1.Pod) string {
 	return ""
 }
 
-// Run replaces misplaced pods until ctx ends. It watches pods only while a pool is limited to some nodes, or a pod
+// Duty replaces misplaced pods. It watches pods only while a pool is limited to some nodes, or a pod
 // still waits with the affinity for such a pool.
-func Run(ctx context.Context, c Config, log *slog.Logger) {
-	r := &reconciler{Config: c, log: log, queue: reconcile.NewQueue[string](ctx, "placement"), events: reconcile.NewLastingEvents(c.Caches.Events)}
-	defer r.queue.ShutDown()
-	if !watch.WaitForCacheSync(ctx, c.Caches.Pools, c.Caches.Nodes) {
-		return
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	r := &reconciler{
+		Config: c, Kube: t.Cluster.Kube(), Caches: t.Caches, log: t.Log,
+		queue: reconcile.NewQueue[string](ctx, "placement"), events: reconcile.NewLastingEvents(t.Events),
 	}
 	limited := make(chan struct{}, 1)
-	if err := r.followPoolsAndNodes(limited); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
+	check := func(ctx context.Context, key string) (bool, error) { return false, r.checkPod(ctx, key) }
+	watchPods := func(ctx context.Context) {
+		for ctx.Err() == nil {
+			if err := r.watchPodsWhileNeeded(ctx); err != nil {
+				t.Log.Error("cannot watch pods", "err", err)
+				return
+			}
+			select {
+			case <-limited:
+			case <-ctx.Done():
+			}
+		}
 	}
-	var working sync.WaitGroup
-	defer working.Wait()
-	working.Go(func() {
-		r.queue.RunWorkers(ctx, 1, log, func(ctx context.Context, key string) (bool, error) { return false, r.checkPod(ctx, key) })
-	})
-	for {
-		if err := r.watchPodsWhileNeeded(ctx); err != nil {
-			reconcile.Abandon(ctx, log, err)
-		}
-		select {
-		case <-limited:
-		case <-ctx.Done():
-			return
-		}
+	return reconcile.Duty{
+		Needs: []watch.Cache{t.Pools, t.Nodes},
+		Begin: func() error { return r.followPoolsAndNodes(limited) },
+		Work:  append(r.queue.Workers(1, t.Log, check), watchPods),
 	}
 }
 
@@ -231,7 +229,7 @@ func (r *reconciler) watchPodsWhileNeeded(ctx context.Context) error {
 	})
 	err := networks.On(func(_, is *nadv1.NetworkAttachmentDefinition) {
 		r.enqueuePlaced(pods.By(indexByNetwork, is.Namespace+"/"+is.Name)...)
-	}, func(*nadv1.NetworkAttachmentDefinition) {})
+	}, nil)
 	watches.Go(func() {
 		if reconcile.AwaitNetworkKind(ctx, r.Kube, idleCheckInterval) {
 			networks.RunWithContext(ctx)

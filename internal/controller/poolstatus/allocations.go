@@ -58,7 +58,7 @@ func (r *reconciler) holderSearchScope(pool *v2beta1.SpiderIPPool) holder.PoolSc
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
 	}
 	isOtherPool := func(name string) bool {
-		_, exists := r.pools.Get(name)
+		_, exists := r.Pools.Get(name)
 		return exists && name != pool.Name
 	}
 	var otherAddrs *netipx.IPSet // The set is computed lazily, because only a deleted pool needs it.
@@ -74,7 +74,7 @@ func (r *reconciler) holderSearchScope(pool *v2beta1.SpiderIPPool) holder.PoolSc
 // addressesOfOtherPools returns the addresses of all pools that are not being deleted, except the named pool.
 func (r *reconciler) addressesOfOtherPools(name string) *netipx.IPSet {
 	var b netipx.IPSetBuilder
-	for _, other := range r.pools.All() {
+	for _, other := range r.Pools.All() {
 		if addrs, err := r.poolAddresses(other); err == nil && other.Name != name && other.DeletionTimestamp == nil {
 			b.AddSet(addrs)
 		}

@@ -59,7 +59,7 @@ func setUsableCondition(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable
 // setSurveyedCondition sets a pool's Surveyed condition once its survey is complete. The survey looks for
 // addresses of a new pool that pods already have. Agents lease addresses of the pool only after that.
 func (r *reconciler) setSurveyedCondition(pool *v2beta1.SpiderIPPool) {
-	if found, ok := r.surveyor.UsedAddressSummary(pool); ok {
+	if found, ok := r.Surveyor.UsedAddressSummary(pool); ok {
 		setCondition(pool, "", metav1.Condition{
 			Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue, Reason: "PodsListed", Message: found,
 		})
@@ -105,7 +105,7 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	if !relabeled && cluster.NodeReadyStatus(was) == cluster.NodeReadyStatus(is) {
 		return
 	}
-	for _, pool := range r.pools.All() {
+	for _, pool := range r.Pools.All() {
 		partsMayChange := relabeled && pool.Spec.PerNode != nil
 		if isScarceConditionTrue(pool) || partsMayChange {
 			r.enqueue(pool.Name)
@@ -135,7 +135,7 @@ func allLeasedOrPinned(addrs *netipx.IPSet, taken func(netip.Prefix) lease.Set) 
 func (r *reconciler) withoutReservedIPs(addrs *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(addrs)
-	for _, reserved := range r.reservedIPs.Overlapping(addrs.Prefixes()...) {
+	for _, reserved := range r.ReservedIPs.Overlapping(addrs.Prefixes()...) {
 		if reserved.DeletionTimestamp != nil {
 			continue
 		}

@@ -48,7 +48,7 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 		r.poolsToRecreate[was.Name] = was
 	}
 	r.mu.Unlock()
-	r.surveyor.ForgetPool(was.Name)
+	r.Surveyor.ForgetPool(was.Name)
 	r.poolDefaults.forgetDeletedObject(was.Name)
 	r.former.consider(r.Caches, was.Name)
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
@@ -84,7 +84,7 @@ func (r *reconciler) poolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) []v2
 		return nil
 	}
 	var near []v2beta1.SpiderIPPool
-	for _, p := range r.pools.Overlapping(subnet) {
+	for _, p := range r.Pools.Overlapping(subnet) {
 		if p.Name != pool.Name {
 			near = append(near, *p)
 		}

@@ -122,13 +122,13 @@ func (r *reconciler) reservedIPDeleted(was *v2beta1.SpiderReservedIP) {
 }
 
 func (r *reconciler) enqueuePoolsOfReservation(reserved *v2beta1.SpiderReservedIP) {
-	for _, pool := range r.pools.Overlapping(reconcile.ReservedNetworks(reserved)...) {
+	for _, pool := range r.Pools.Overlapping(reconcile.ReservedNetworks(reserved)...) {
 		r.enqueue(pool.Name)
 	}
 }
 
 func (r *reconciler) applyReservedIPDefaults(ctx context.Context, name string) (again bool, err error) {
-	if reserved, ok := r.reservedIPs.Get(name); ok {
+	if reserved, ok := r.ReservedIPs.Get(name); ok {
 		_, err = r.reservedDefaults.Apply(ctx, reserved)
 	}
 	return false, err

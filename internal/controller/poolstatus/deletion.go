@@ -43,7 +43,7 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 	if slices.Contains(pool.Finalizers, v2beta1.Finalizer) || len(r.allocationsOf(pool)) == 0 {
 		return pool, nil
 	}
-	held, err := setFinalizers(ctx, r.kinds, pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
+	held, err := setFinalizers(ctx, r.Cluster.Kinds(), pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
 	if err != nil {
 		return pool, err
 	}
@@ -77,7 +77,7 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 			return true, err
 		}
 	}
-	stays, err = FinishOrCancelPoolDeletion(ctx, r.kinds, pool, r.log)
+	stays, err = FinishOrCancelPoolDeletion(ctx, r.Cluster.Kinds(), pool, r.Log)
 	if stays && err != nil {
 		r.lastingEvents.Set(topic, reconcile.Warning(*poolReference(pool), "PoolNotKept", err.Error()))
 		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
@@ -129,10 +129,10 @@ func (r *reconciler) recreatePoolIfKept(ctx context.Context, name string) error 
 	if deleted == nil {
 		return nil
 	}
-	_, err := r.kinds.IPPools().Create(ctx, copyOfDeletedPool(deleted), metav1.CreateOptions{})
+	_, err := r.Cluster.Kinds().IPPools().Create(ctx, copyOfDeletedPool(deleted), metav1.CreateOptions{})
 	switch {
 	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err):
-		r.events.Eventf(poolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
+		r.Events.Eventf(poolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
 	case err != nil && !apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create pool %s again: %w", name, err)
 	}
@@ -173,7 +173,7 @@ func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, replacement
 
 // isCRDDeleted reports whether the CustomResourceDefinition of pools is gone or being deleted.
 func (r *reconciler) isCRDDeleted(ctx context.Context) (bool, error) {
-	raw, err := r.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", poolCRDName).
+	raw, err := r.Cluster.Kube().REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", poolCRDName).
 		SetHeader("Accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1").DoRaw(ctx)
 	if apierrors.IsNotFound(err) {
 		return true, nil

@@ -31,13 +31,13 @@ func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, 
 	status := &pool.Status
 	status.FreeIPCount, status.HeldIPCount, status.WaitingPodCount = nil, nil, nil
 	if specErr != nil {
-		r.metrics.ForgetPool(pool.Name)
+		r.Metrics.ForgetPool(pool.Name)
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
 	use := r.countUsage(pool.Spec.PerNode, addrs, pods)
-	r.metrics.SetPoolCounts(pool.Name, use)
-	r.metrics.SetPoolAutomatic(pool.Name, application.IsAutomatic(pool))
+	r.Metrics.SetPoolCounts(pool.Name, use)
+	r.Metrics.SetPoolAutomatic(pool.Name, application.IsAutomatic(pool))
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
 	r.mu.Lock()
 	waiting := r.waitingPods[pool.Name]
@@ -86,7 +86,7 @@ func (r *reconciler) recordExhaustionEvent(was, is *v2beta1.SpiderIPPool) {
 	if before {
 		kind = corev1.EventTypeNormal
 	}
-	r.events.Event(poolReference(is), kind, c.Reason, c.Message)
+	r.Events.Event(poolReference(is), kind, c.Reason, c.Message)
 }
 
 func poolReference(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
@@ -98,7 +98,7 @@ func (r *reconciler) updateWaitingPodCounts(ctx context.Context) {
 	counted, err := r.countWaitingPods(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			r.log.Warn("count the pods that wait for addresses", "err", err)
+			r.Log.Warn("count the pods that wait for addresses", "err", err)
 		}
 		return
 	}

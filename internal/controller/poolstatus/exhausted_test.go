@@ -20,8 +20,8 @@ import (
 
 func TestFullAutomaticPoolIsExhaustedOnlyWhilePodsWait(t *testing.T) {
 	caches := reconcile.NewCaches(t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(&rest.Config{}, nil)), 0)
-	r := &reconciler{Caches: caches, reservedIPs: caches.ReservedIPs, metrics: metrics.NewCluster(false)}
-	r.metrics.StartLeading()
+	r := &reconciler{Term: reconcile.Term{Caches: caches, Metrics: metrics.NewCluster(false)}}
+	r.Metrics.StartLeading()
 	pool := application.NewPool(&application.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 	}, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
@@ -42,7 +42,7 @@ func TestFullAutomaticPoolIsExhaustedOnlyWhilePodsWait(t *testing.T) {
 		}
 	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(r.metrics)
+	registry.MustRegister(r.Metrics)
 	families, err := registry.Gather()
 	for _, f := range families {
 		if f.GetName() == "holdfast_pool_automatic" {

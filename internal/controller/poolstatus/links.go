@@ -63,9 +63,10 @@ func newLANNetworkCache(client *kube.Clients) watch.Informer[*lanNetwork] {
 
 // watchLANNetworks fills the cache of networks until ctx ends, if the cluster has a routed network.
 func (r *reconciler) watchLANNetworks(ctx context.Context) {
-	if r.settings.Selection.RoutedNetwork != "" && reconcile.AwaitNetworkKind(ctx, r.kube, networkKindPoll) {
+	if r.settings.Selection.RoutedNetwork != "" && reconcile.AwaitNetworkKind(ctx, r.Cluster.Kube(), networkKindPoll) {
 		r.lanNetworks.RunWithContext(ctx)
 	}
+	<-ctx.Done()
 }
 
 // followEvidenceOfLinks queues the pools that a network names, and those in the subnet of a pool that has just been
@@ -78,7 +79,7 @@ func (r *reconciler) followEvidenceOfLinks() error {
 	}
 	networkChanged := func(_, is *lanNetwork) {
 		for _, name := range is.pools {
-			if pool, ok := r.pools.Get(name); ok {
+			if pool, ok := r.Pools.Get(name); ok {
 				enqueue(pool)
 			}
 		}
@@ -90,7 +91,7 @@ func (r *reconciler) followEvidenceOfLinks() error {
 			}
 		}
 	}
-	return errors.Join(r.lanNetworks.On(networkChanged, func(*lanNetwork) {}), r.pools.On(poolChanged, func(*v2beta1.SpiderIPPool) {}))
+	return errors.Join(r.lanNetworks.On(networkChanged, nil), r.Pools.On(poolChanged, nil))
 }
 
 // missingDefaults returns the JSON Patch with the defaults that a pool lacks, and with the kind of its link once that
@@ -115,7 +116,7 @@ func (r *reconciler) findLinkOf(pool *v2beta1.SpiderIPPool) (isRouted, isKnown b
 		return false, false
 	}
 	ofSubnet := map[string]bool{}
-	for _, other := range r.pools.Overlapping(subnet) {
+	for _, other := range r.Pools.Overlapping(subnet) {
 		ofSubnet[other.Annotations[v1alpha1.RoutedAnnotation]] = true
 	}
 	onLAN, withoutRoute := r.classifyAddressesInUse(pool)

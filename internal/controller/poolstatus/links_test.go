@@ -54,8 +54,8 @@ func TestPoolLearnsItsKindOfLinkFromTheFirstEvidence(t *testing.T) {
 		"the cluster has no routed network":      {plugin: "macvlan", namespace: "shop", noRoutedNetwork: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &reconciler{Caches: reconcile.NewCaches(t.Context(), client, 0), lanNetworks: newLANNetworkCache(client.Kube()), addressesByPool: map[string]parsedPoolAddresses{}}
-			r.pools, r.settings.Selection = r.Pools, why.AgentSettings{RoutedNetwork: "holdfast", InstallNamespace: "kube-system"}
+			r := &reconciler{Term: reconcile.Term{Caches: reconcile.NewCaches(t.Context(), client, 0)}, lanNetworks: newLANNetworkCache(client.Kube()), addressesByPool: map[string]parsedPoolAddresses{}}
+			r.settings.Selection = why.AgentSettings{RoutedNetwork: "holdfast", InstallNamespace: "kube-system"}
 			if c.noRoutedNetwork {
 				r.settings.Selection.RoutedNetwork = ""
 			}
@@ -74,7 +74,7 @@ func TestPoolLearnsItsKindOfLinkFromTheFirstEvidence(t *testing.T) {
 			block, err := lease.NewBlock(netip.MustParsePrefix("10.6.1.0/28"))
 			block.Claim(lease.Node{Name: "a", UID: "a"}, 0b110)
 			err = errors.Join(err, r.Blocks.GetStore().Add(&ipblock.Object{ObjectMeta: metav1.ObjectMeta{Name: block.Name()}, Block: block, Routed: c.routed}),
-				r.pools.GetStore().Add(newPool("sibling", "10.6.2.1", c.sibling)),
+				r.Pools.GetStore().Add(newPool("sibling", "10.6.2.1", c.sibling)),
 				r.Nodes.GetStore().Add(&corev1.Node{Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: c.nodeAddress}}}}))
 			for i, link := range c.links {
 				e := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("pod-", i), Namespace: "default"}}

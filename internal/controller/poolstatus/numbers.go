@@ -53,7 +53,7 @@ func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (aga
 		r.lastingEvents.Set(partsTopic, slices.Concat(missingPartEvents(plan), sharedPartEvents(plan))...)
 		return len(plan.postponed) > 0, nil
 	}
-	list, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
+	list, err := r.Cluster.Kube().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return false, fmt.Errorf("list the numbers of the nodes: %w", err)
 	}
@@ -75,7 +75,7 @@ func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (aga
 
 // listPerNodePools returns the valid pools with spec.perNode, sorted by name.
 func (r *reconciler) listPerNodePools() (pools []parts.Pool) {
-	for _, stored := range r.pools.All() {
+	for _, stored := range r.Pools.All() {
 		if pool, ok := parts.Parse(stored); ok {
 			pools = append(pools, pool)
 		}
@@ -120,15 +120,15 @@ func (r *reconciler) writeNodeNumber(ctx context.Context, change numberChange) e
 	if err != nil {
 		return err
 	}
-	if _, err := r.kube.Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+	if _, err := r.Cluster.Kube().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 		return err
 	}
 	about := kube.NodeReference(node.Name, string(node.UID))
 	if former, moved := node.Labels[v2beta1.LabelNodeNumber]; moved {
-		r.events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
+		r.Events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
 			"the node has number %s instead of %s, because that part has become free: kubectl holdfast parts shows its gateways", number, former)
 	} else if change.restored {
-		r.events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
+		r.Events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
 			"the node had lost its label %s, and has its former number %s again", v2beta1.LabelNodeNumber, number)
 	}
 	return nil

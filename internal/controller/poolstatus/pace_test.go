@@ -35,20 +35,20 @@ type pacedPool struct {
 // runPacedPool calls play with a new pool whose first status has just been written.
 func runPacedPool(t *testing.T, play func(*pacedPool)) {
 	synctest.Test(t, func(t *testing.T) {
+		pools := watch.New[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList](nil, &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
+			Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
+		})
 		p := &pacedPool{t: t, reconciler: &reconciler{
-			pools: watch.New[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList](nil, &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
-				Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
-			}),
-			queue: reconcile.NewQueue[string](t.Context(), ""), surveyor: survey.New(nil, identity.AddressKeepingRules{}),
+			Term:            reconcile.Term{Caches: &reconcile.Caches{Pools: pools}, Surveyor: survey.New(nil, identity.AddressKeepingRules{})},
+			queue:           reconcile.NewQueue[string](t.Context(), ""),
 			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, dueSurveys: map[string]dueSurvey{},
 			writePacers: map[string]writePacer{}, addressesByPool: map[string]parsedPoolAddresses{},
 		}}
-		p.Caches = &reconcile.Caches{Pools: p.pools}
 		p.pool = &v2beta1.SpiderIPPool{
 			ObjectMeta: metav1.ObjectMeta{Name: "lan", Generation: 1},
 			Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.200"}},
 		}
-		if err := p.pools.GetStore().Add(p.pool); err != nil {
+		if err := p.Pools.GetStore().Add(p.pool); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())

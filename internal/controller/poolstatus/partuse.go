@@ -49,7 +49,7 @@ func (r *reconciler) countPartUses(ctx context.Context, plan *numberPlan) error 
 		if len(addresses[node]) == 0 || !plan.dependsOnPods(node) {
 			continue
 		}
-		pods, err := cluster.ListPodsOnNode(ctx, r.kube, node)
+		pods, err := cluster.ListPodsOnNode(ctx, r.Cluster.Kube(), node)
 		if err != nil {
 			return fmt.Errorf("list the pods of node %s before its number is set: %w", node, err)
 		}

@@ -16,7 +16,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
@@ -28,20 +27,13 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/tools/record"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -75,22 +67,13 @@ func allocatedIPsByteLimit(agents int) int {
 // reconciler maintains the status of pools. A change of a SpiderEndpoint or an IPBlock queues only the
 // affected pools. Reconciling a pool reads only that pool's SpiderEndpoints and IPBlocks.
 type reconciler struct {
-	*reconcile.Caches
-	cluster     *cluster.Client
-	kube        *kube.Clients
-	kinds       *crds.Clients
-	settings    Settings
-	metrics     *metrics.Cluster
-	pools       watch.Informer[*v2beta1.SpiderIPPool]
-	reservedIPs watch.Informer[*v2beta1.SpiderReservedIP]
-	queue       reconcile.Queue[string]
-	log         *slog.Logger
-	former      formerPools
-	surveyor    *survey.Surveyor
+	reconcile.Term
+	settings Settings
+	queue    reconcile.Queue[string]
+	former   formerPools
 	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
 	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
 	lanNetworks   watch.Informer[*lanNetwork]
-	events        record.EventRecorder
 	lastingEvents *reconcile.LastingEvents
 
 	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
@@ -145,26 +128,15 @@ type Settings struct {
 	Selection why.AgentSettings
 }
 
-// Run maintains the status of pools, and exports their usage as metrics, until ctx ends.
-func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *metrics.Cluster, surveyor *survey.Surveyor, caches *reconcile.Caches, log *slog.Logger) {
-	kinds := c.Kinds()
+// Duty maintains the status of pools, and exports their usage as metrics.
+func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	kinds := t.Cluster.Kinds()
 	r := &reconciler{
-		Caches:      caches,
-		cluster:     c,
-		kube:        c.Kube(),
-		kinds:       kinds,
-		settings:    settings,
-		metrics:     metrics,
-		pools:       caches.Pools,
-		reservedIPs: caches.ReservedIPs,
-		queue:       reconcile.NewQueue[string](ctx, "pools"),
-		log:         log,
-		surveyor:    surveyor,
+		Term: t, settings: s, queue: reconcile.NewQueue[string](ctx, "pools"),
 
 		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
-		lanNetworks:   newLANNetworkCache(c.Kube()),
-		events:        caches.Events,
-		lastingEvents: reconcile.NewLastingEvents(caches.Events),
+		lanNetworks:   newLANNetworkCache(t.Cluster.Kube()),
+		lastingEvents: reconcile.NewLastingEvents(t.Events),
 
 		nodeNumberingQueue: reconcile.NewQueue[struct{}](ctx, "numbers"),
 		reservedQueue:      reconcile.NewQueue[string](ctx, "reservations"),
@@ -179,63 +151,39 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		lastSeenNumbers: make(map[string]int),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
-	defer r.queue.ShutDown()
-	defer r.nodeNumberingQueue.ShutDown()
-	defer r.reservedQueue.ShutDown()
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { r.coordinators.RunWithContext(ctx) })
-	wg.Go(func() { r.watchLANNetworks(ctx) })
-	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
-		return
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.coordinators.RunWithContext, r.watchLANNetworks},
+		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.coordinators},
+		Begin: r.addEventHandlers,
+		Work: slices.Concat(
+			r.queue.Workers(concurrentPools, t.Log, r.reconcile),
+			r.reservedQueue.Workers(1, t.Log, r.applyReservedIPDefaults),
+			r.nodeNumberingQueue.Workers(1, t.Log, r.labelNodesWithNumbers),
+			[]reconcile.Loop{reconcile.Every(waitingPodCountInterval, "count waiting pods", r.updateWaitingPodCounts)}),
 	}
-	if err := r.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	wg.Go(func() { r.reservedQueue.RunWorkers(ctx, 1, log, r.applyReservedIPDefaults) })
-	wg.Go(func() { r.nodeNumberingQueue.RunWorkers(ctx, 1, log, r.labelNodesWithNumbers) })
-	countWaiting := func(ctx context.Context) {
-		panics.Run(ctx, "count waiting pods", "all", func() { r.updateWaitingPodCounts(ctx) })
-	}
-	wg.Go(func() { wait.UntilWithContext(ctx, countWaiting, waitingPodCountInterval) })
-	r.queue.RunWorkers(ctx, concurrentPools, log, r.reconcile)
 }
 
 // addEventHandlers queues every pool and the numbering of nodes, and from then on what a change concerns.
 func (r *reconciler) addEventHandlers() error {
 	r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
-	if err := r.pools.On(r.poolChanged, r.poolDeleted); err != nil {
-		return err
-	}
-	if err := r.Subnets.On(r.spiderSubnetChanged, r.enqueuePoolsOfSpiderSubnet); err != nil {
-		return err
-	}
-	if err := r.reservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted); err != nil {
-		return err
-	}
-	if err := r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }); err != nil {
-		return err
-	}
-	if err := r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, func(*v2beta1.SpiderCoordinator) {}); err != nil {
-		return err
-	}
-	if err := r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
-		return err
-	}
-	if err := r.followEvidenceOfLinks(); err != nil {
-		return err
-	}
+	err := errors.Join(
+		r.Pools.On(r.poolChanged, r.poolDeleted),
+		r.Subnets.On(r.spiderSubnetChanged, r.enqueuePoolsOfSpiderSubnet),
+		r.ReservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted),
+		r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }),
+		r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
+		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }),
+		r.followEvidenceOfLinks())
 	r.countNodes()
 	r.former.consider(r.Caches, r.poolNamesInEndpoints()...)
-	return r.Blocks.OnChange(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
+	return errors.Join(err, r.Blocks.OnChange(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) }))
 }
 
 func (r *reconciler) countNodes() { r.nodeCount.Store(int64(len(r.Nodes.GetStore().ListKeys()))) }
 
 func (r *reconciler) enqueueAllPools() {
-	for _, name := range r.pools.GetStore().ListKeys() {
+	for _, name := range r.Pools.GetStore().ListKeys() {
 		r.enqueue(name)
 	}
 }
@@ -268,11 +216,11 @@ func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []st
 			continue
 		}
 		for _, c := range e.Evidence {
-			if _, ok := r.pools.Get(c.Pool); ok {
+			if _, ok := r.Pools.Get(c.Pool); ok {
 				pools = append(pools, c.Pool)
 				continue
 			}
-			for _, pool := range r.pools.Overlapping(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
+			for _, pool := range r.Pools.Overlapping(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
 				pools = append(pools, pool.Name)
 			}
 		}
@@ -288,7 +236,7 @@ func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 		return
 	}
 	prefix := cmp.Or(is, was).Prefix()
-	for _, pool := range r.pools.Overlapping(prefix) {
+	for _, pool := range r.Pools.Overlapping(prefix) {
 		addrs, err := r.poolAddresses(pool)
 		switch {
 		case err != nil || !addrs.OverlapsPrefix(prefix):
@@ -328,9 +276,9 @@ func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, e
 // already have. The order matters, because the write overwrites the allocations that another IPAM recorded in
 // the status.
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
-	pool, ok := r.pools.Get(name)
+	pool, ok := r.Pools.Get(name)
 	if !ok {
-		r.metrics.ForgetPool(name)
+		r.Metrics.ForgetPool(name)
 		r.forgetWritePacer(name)
 		r.lastingEvents.Set(deletionTopic(name))
 		return false, r.recreatePoolIfKept(ctx, name)
@@ -345,7 +293,7 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
 	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); errors.Is(surveyErr, survey.ErrBusy) {
-		r.surveyor.WhenReady(func() { r.queue.Add(name) })
+		r.Surveyor.WhenReady(func() { r.queue.Add(name) })
 		return false, err
 	} else if surveyErr != nil {
 		return false, errors.Join(err, surveyErr)
@@ -376,13 +324,13 @@ func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPoo
 		r.queue.AddAfter(pool.Name, remaining)
 		return nil
 	}
-	stored, err := r.kinds.IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{})
+	stored, err := r.Cluster.Kinds().IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{})
 	if err != nil {
 		return fmt.Errorf("write the status of pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	if len(next.Status.Conditions) > len(stored.Status.Conditions) {
 		r.warnConditionsDropped.Do(func() {
-			r.log.Warn("the API server stores no conditions of pools, so agents do not learn when to give up held addresses: apply Holdfast's CustomResourceDefinitions (charts/holdfast/crds)", "pool", pool.Name)
+			r.Log.Warn("the API server stores no conditions of pools, so agents do not learn when to give up held addresses: apply Holdfast's CustomResourceDefinitions (charts/holdfast/crds)", "pool", pool.Name)
 		})
 	}
 	r.mu.Lock()

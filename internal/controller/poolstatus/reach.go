@@ -112,5 +112,5 @@ func (r *reconciler) recordUnreachableEvent(was, is *v2beta1.SpiderIPPool) {
 	if before != nil && before.Reason == now.Reason {
 		return
 	}
-	r.events.Event(poolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
+	r.Events.Event(poolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
 }

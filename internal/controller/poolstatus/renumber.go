@@ -22,7 +22,7 @@ func (r *reconciler) removeFinishedRenumberRequests(ctx context.Context, pool *v
 		if cached, ok := r.Blocks.Get(name); ok && request.IsPending(&cached.Block) {
 			continue
 		}
-		b, err := r.cluster.Block(ctx, name)
+		b, err := r.Cluster.Block(ctx, name)
 		if err != nil && !errors.Is(err, lease.ErrNotFound) {
 			return pool, fmt.Errorf("read block %s: %w", name, err)
 		}
@@ -33,7 +33,7 @@ func (r *reconciler) removeFinishedRenumberRequests(ctx context.Context, pool *v
 	if len(finished) == 0 {
 		return pool, nil
 	}
-	changed, err := kube.PatchField(ctx, r.kinds.IPPools(), pool, "metadata.annotations", finished)
+	changed, err := kube.PatchField(ctx, r.Cluster.Kinds().IPPools(), pool, "metadata.annotations", finished)
 	if err != nil {
 		return pool, fmt.Errorf("remove finished requests to renumber from pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
 	}

@@ -16,16 +16,16 @@ type dueSurvey struct {
 // surveyExistingPodAddresses runs a pool's survey: the search for addresses of the pool that pods already
 // have. It does nothing if the pool is invalid or its survey is complete.
 func (r *reconciler) surveyExistingPodAddresses(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
-	if _, invalid := r.poolAddresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
+	if _, invalid := r.poolAddresses(pool); invalid != nil || r.Surveyor.IsSurveyed(pool) {
 		return nil
 	}
-	return r.surveyor.SurveyPool(ctx, pool, r.surveyDueSince(pool))
+	return r.Surveyor.SurveyPool(ctx, pool, r.surveyDueSince(pool))
 }
 
 // surveyDueSince returns when a pool's spec was first seen, by the event handler or by a worker. Before the pool's
 // first survey, all specs with the same addresses count as one, so its defaults call for no further listing.
 func (r *reconciler) surveyDueSince(pool *v2beta1.SpiderIPPool) time.Time {
-	isNew := !r.surveyor.NeedsNoFirstSurvey(pool)
+	isNew := !r.Surveyor.NeedsNoFirstSurvey(pool)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	due, known := r.dueSurveys[pool.Name]

@@ -8,13 +8,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 )
 
 func TestSurveyNeedsAListingFromAfterThePoolsAddressesWereSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &reconciler{surveyor: survey.New(nil, identity.AddressKeepingRules{}), dueSurveys: map[string]dueSurvey{}}
+		r := &reconciler{Term: reconcile.Term{Surveyor: survey.New(nil, identity.AddressKeepingRules{})}, dueSurveys: map[string]dueSurvey{}}
 		pool := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/24", IPs: v2beta1.Ranges{"10.6.0.1"}}}
 		for _, step := range []struct {
 			name     string

@@ -19,7 +19,7 @@ import (
 // pool has all its addresses leased or pinned. The API server serves that list from its watch cache.
 func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
 	pools, exhausted := why.PoolsByName{}, map[string]bool{}
-	for _, pool := range r.pools.All() {
+	for _, pool := range r.Pools.All() {
 		pools[pool.Name] = pool
 		if isScarceConditionTrue(pool) {
 			exhausted[pool.Name] = true
@@ -40,7 +40,7 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 		},
 	}
 	pending := metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName!=", ResourceVersion: "0"}
-	_, err := bounded.List(ctx, r.kube.Pods(metav1.NamespaceAll).List, pending, func(pod *corev1.Pod) bool {
+	_, err := bounded.List(ctx, r.Cluster.Kube().Pods(metav1.NamespaceAll).List, pending, func(pod *corev1.Pod) bool {
 		if lacksSandbox(pod, time.Now()) {
 			r.fetchNamespaceOnce(ctx, c, pod.Namespace)
 			c.count(pod)
@@ -55,7 +55,7 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 func (r *reconciler) fetchNamespaceOnce(ctx context.Context, c *waitingPodCounter, name string) {
 	if c.Namespaces[name] == nil {
 		c.Namespaces[name] = &metav1.PartialObjectMetadata{}
-		if stored, err := r.kube.Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
+		if stored, err := r.Cluster.Kube().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
 			c.Namespaces[name].ObjectMeta = bounded.NamespaceMeta(&stored.ObjectMeta)
 		}
 	}
@@ -64,7 +64,7 @@ func (r *reconciler) fetchNamespaceOnce(ctx context.Context, c *waitingPodCounte
 // fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
 func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) why.NetworkIPAMSettings {
 	namespace, name, _ := strings.Cut(namespacedName, "/")
-	stored, err := r.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
+	stored, err := r.Cluster.Kube().Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return why.NetworkIPAMSettings{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
 	}

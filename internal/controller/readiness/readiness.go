@@ -4,16 +4,13 @@ package readiness
 
 import (
 	"context"
-	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
@@ -27,25 +24,26 @@ const (
 	controller     = "controller"
 )
 
-// Run watches the daemons' pods in the release's namespace, and exports their readiness until ctx ends. It exports
-// nothing before the caches are filled, because every daemon would seem to be missing.
-func Run(ctx context.Context, client *kube.Clients, namespace string, nodes watch.Informer[*corev1.Node], registry prometheus.Registerer, log *slog.Logger) {
-	pods := watch.New(client.Pods(namespace), &corev1.Pod{}, watch.Options[*corev1.Pod]{Slim: slim, Narrow: func(o *metav1.ListOptions) {
+// Config holds the settings of the duty.
+type Config struct {
+	// Namespace is the release's.
+	Namespace string
+	Registry  prometheus.Registerer
+}
+
+// Duty watches the daemons' pods, and exports their readiness. It exports nothing before the caches are filled, because
+// every daemon would seem to be missing.
+func (c Config) Duty(_ context.Context, t reconcile.Term) reconcile.Duty {
+	pods := watch.New(t.Cluster.Kube().Pods(c.Namespace), &corev1.Pod{}, watch.Options[*corev1.Pod]{Slim: slim, Narrow: func(o *metav1.ListOptions) {
 		o.LabelSelector = "app.kubernetes.io/name=holdfast," + componentLabel + " in (" + agent + "," + multus + "," + controller + ")"
 	}})
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() { pods.RunWithContext(ctx) })
-	if !watch.WaitForCacheSync(ctx, pods, nodes) {
-		return
+	collector := metrics.NewComponents(func() metrics.Readiness { return judge(pods.All(), t.Nodes) })
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{pods.RunWithContext},
+		Needs: []watch.Cache{pods, t.Nodes},
+		Begin: func() error { return c.Registry.Register(collector) },
+		Work:  []reconcile.Loop{func(ctx context.Context) { <-ctx.Done(); c.Registry.Unregister(collector) }},
 	}
-	collector := metrics.NewComponents(func() metrics.Readiness { return judge(pods.All(), nodes) })
-	if err := registry.Register(collector); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	defer registry.Unregister(collector)
-	<-ctx.Done()
 }
 
 // slim reduces a pod to its component, its node, its phase and its condition Ready.

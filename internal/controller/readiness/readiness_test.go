@@ -3,7 +3,6 @@ package readiness_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -75,13 +74,14 @@ func TestLeaderSaysWhichNodeLacksWhichDaemon(t *testing.T) {
 			for i, text := range test.pods {
 				c.Put("pods", pod(fmt.Sprint("pod-", i), text))
 			}
-			client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil)).Kube()
-			nodes, registry := reconcile.NewCache(client.Nodes(), &corev1.Node{}, nil), prometheus.NewRegistry()
+			client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil))
+			nodes, registry := reconcile.NewCache(client.Kube().Nodes(), &corev1.Node{}, nil), prometheus.NewRegistry()
 			ctx, resign := context.WithCancel(t.Context())
 			var running sync.WaitGroup
 			running.Go(func() { nodes.RunWithContext(ctx) })
+			term := reconcile.Term{Cluster: client, Caches: &reconcile.Caches{Nodes: nodes}}
 			running.Go(func() {
-				readiness.Run(ctx, client, "kube-system", nodes, registry, slog.New(slog.NewTextHandler(t.Output(), nil)))
+				apitest.Check(t, readiness.Config{Namespace: "kube-system", Registry: registry}.Duty(ctx, term).Run(ctx))
 			})
 			time.Sleep(time.Second)
 			if got := scrape(t, registry); got != test.want {

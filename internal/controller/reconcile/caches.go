@@ -60,7 +60,7 @@ type Caches struct {
 	Nodes        watch.Informer[*corev1.Node]
 	Pools        watch.Informer[*v2beta1.SpiderIPPool]
 	ReservedIPs  watch.Informer[*v2beta1.SpiderReservedIP]
-	// Subnets is filled only if subnets are enabled: [Caches.Run] does not run it.
+	// Subnets is filled only if subnets are enabled: their duty runs it, and [Caches.Run] does not.
 	Subnets watch.Informer[*v2beta1.SpiderSubnet]
 	// Events records the reconcilers' Kubernetes events.
 	Events record.EventRecorder

@@ -1,5 +1,3 @@
-// Package reconcile provides what the controller's reconcilers share: a work queue, informer caches, and the
-// classification of errors from conditional writes.
 package reconcile
 
 import (
@@ -45,18 +43,20 @@ type Queue[K comparable] struct {
 	limiter workqueue.TypedRateLimiter[K]
 }
 
-// NewQueue returns an empty queue. name identifies the queue in the metrics of ctx. The queue has goroutines,
-// so the caller has to shut it down, even if it never runs its workers.
+// NewQueue returns an empty queue that shuts down when ctx ends. name identifies the queue in the metrics of ctx.
 func NewQueue[K comparable](ctx context.Context, name string) Queue[K] {
 	limiter := workqueue.NewTypedMaxOfRateLimiter(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[K](InitialRetryDelay, maxBackoff),
 		workqueue.NewTypedItemFastSlowRateLimiter[K](0, slowRetryDelay, maxFastRetries),
 	)
-	return Queue[K]{
-		TypedRateLimitingInterface: workqueue.NewTypedRateLimitingQueueWithConfig(limiter, metrics.QueueConfig[K](ctx, name)),
-		name:                       name,
-		limiter:                    limiter,
-	}
+	queue := workqueue.NewTypedRateLimitingQueueWithConfig(limiter, metrics.QueueConfig[K](ctx, name))
+	context.AfterFunc(ctx, queue.ShutDown)
+	return Queue[K]{TypedRateLimitingInterface: queue, name: name, limiter: limiter}
+}
+
+// Workers returns [Queue.RunWorkers] as the work of a [Duty].
+func (q Queue[K]) Workers(n int, log *slog.Logger, reconcile func(context.Context, K) (again bool, err error)) []Loop {
+	return []Loop{func(ctx context.Context) { q.RunWorkers(ctx, n, log, reconcile) }}
 }
 
 // RunWorkers processes keys in n goroutines until ctx ends. If reconcile returns an error or again=true, the

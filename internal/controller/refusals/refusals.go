@@ -8,7 +8,6 @@ package refusals
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/refusal"
@@ -45,19 +45,22 @@ type reporter struct {
 	reportedByAgent *cache.LRUExpireCache
 }
 
-// Run reports refused pods until ctx ends.
-func Run(ctx context.Context, client *kube.Clients, log *slog.Logger) {
+// Duty reports refused pods.
+func Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	client := t.Cluster.Kube()
 	r := &reporter{
 		explainer: refusal.NewExplainer(), recorder: kube.NewEventRecorder(ctx, client, ""),
 		budgets: cache.NewLRUExpireCache(rememberedKeys), reportedByAgent: cache.NewLRUExpireCache(rememberedKeys),
 	}
-	for pause := time.Duration(0); clock.Sleep(ctx, pause, nil); {
-		pause = watchPause
-		if err := r.followNewEvents(ctx, client.Events(metav1.NamespaceAll)); err != nil && ctx.Err() == nil {
-			log.Warn("follow the events of pods", "outcome", "error", "err", err)
-			pause = errorPause
+	return reconcile.Duty{Work: []reconcile.Loop{func(ctx context.Context) {
+		for pause := time.Duration(0); clock.Sleep(ctx, pause, nil); {
+			pause = watchPause
+			if err := r.followNewEvents(ctx, client.Events(metav1.NamespaceAll)); err != nil && ctx.Err() == nil {
+				t.Log.Warn("follow the events of pods", "outcome", "error", "err", err)
+				pause = errorPause
+			}
 		}
-	}
+	}}}
 }
 
 // followNewEvents handles the warnings about pods from now on, until the watch ends. Earlier ones need no list,

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
@@ -26,12 +27,13 @@ func TestMain(m *testing.M) {
 
 func TestRefusedPodGetsOneShortEventAndNoTenantCanKeepItFromIt(t *testing.T) {
 	memtest.NewSuite(t, nil).Test(t, func(t *testing.T, c *memtest.Cluster) {
-		client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil)).Kube()
+		client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil))
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer stop()
-		running.Go(func() { Run(ctx, client, slog.New(slog.NewTextHandler(t.Output(), nil))) })
+		term := reconcile.Term{Cluster: client, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+		running.Go(func() { apitest.Check(t, Duty(ctx, term).Run(ctx)) })
 		written := 0
 		write := func(namespace, ofNamespace, pod, reason, message string) {
 			written++
@@ -55,7 +57,7 @@ func TestRefusedPodGetsOneShortEventAndNoTenantCanKeepItFromIt(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		got := map[string]int{}
-		for _, e := range apitest.Must[*corev1.EventList](t)(client.Events("").List(ctx, metav1.ListOptions{FieldSelector: "reason=" + refusal.Reason})).Items {
+		for _, e := range apitest.Must[*corev1.EventList](t)(client.Kube().Events("").List(ctx, metav1.ListOptions{FieldSelector: "reason=" + refusal.Reason})).Items {
 			if e.Namespace == "flood" {
 				got["flood"]++
 			} else {

@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -42,24 +41,12 @@ type reconciler struct {
 	paces map[string]pace
 }
 
-// Run maintains SpiderSubnets until ctx ends. It does nothing until the cache of SpiderSubnets has synced.
-func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
-	if !watch.WaitForCacheSync(ctx, caches.Subnets, caches.Pools, caches.ReservedIPs) {
-		return
-	}
-	r := newReconciler(ctx, kinds, rules, metrics, caches)
-	defer r.subnetQueue.ShutDown()
-	defer r.poolQueue.ShutDown()
-	err := errors.Join(
-		r.Subnets.On(r.subnetChanged, r.enqueueNetworkOf),
-		r.Pools.On(r.poolChanged, r.enqueueSubnetsOfPool),
-		r.ReservedIPs.On(r.reservationChanged, func(was *v2beta1.SpiderReservedIP) { r.reservationChanged(was, nil) }),
-	)
-	if err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	r.runWorkers(ctx, log)
+// Config holds the settings of the duty.
+type Config struct{ Rules admission.Rules }
+
+// Duty maintains SpiderSubnets, and runs their cache for all duties.
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	return newReconciler(ctx, t.Cluster.Kinds(), c.Rules, t.Metrics, t.Caches).duty(t.Log)
 }
 
 func newReconciler(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metrics *metrics.Cluster, caches *reconcile.Caches) *reconciler {
@@ -69,12 +56,18 @@ func newReconciler(ctx context.Context, kinds *crds.Clients, rules admission.Rul
 	}
 }
 
-// runWorkers processes both queues until ctx ends.
-func (r *reconciler) runWorkers(ctx context.Context, log *slog.Logger) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { r.poolQueue.RunWorkers(ctx, 1, log, r.reconcileMembership) })
-	r.subnetQueue.RunWorkers(ctx, 1, log, r.reconcileSubnet)
+func (r *reconciler) duty(log *slog.Logger) reconcile.Duty {
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.Subnets.RunWithContext},
+		Needs: []watch.Cache{r.Subnets, r.Pools, r.ReservedIPs},
+		Begin: func() error {
+			return errors.Join(
+				r.Subnets.On(r.subnetChanged, r.enqueueNetworkOf),
+				r.Pools.On(r.poolChanged, r.enqueueSubnetsOfPool),
+				r.ReservedIPs.On(r.reservationChanged, func(was *v2beta1.SpiderReservedIP) { r.reservationChanged(was, nil) }))
+		},
+		Work: slices.Concat(r.poolQueue.Workers(1, log, r.reconcileMembership), r.subnetQueue.Workers(1, log, r.reconcileSubnet)),
+	}
 }
 
 // subnetChanged queues a SpiderSubnet. A new generation also queues the other objects in its old and new network.

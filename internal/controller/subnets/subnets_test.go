@@ -123,7 +123,9 @@ func startRecorder(t *testing.T, s *v2beta1.SpiderSubnet) *recorder {
 	if err := r.Subnets.GetStore().Add(s); err != nil {
 		t.Fatal(err)
 	}
-	go r.runWorkers(t.Context(), slog.New(slog.NewTextHandler(t.Output(), nil)))
+	for _, workers := range r.duty(slog.New(slog.NewTextHandler(t.Output(), nil))).Work {
+		go workers(t.Context())
+	}
 	return r
 }
 

@@ -35,3 +35,11 @@ func Eventually(t testing.TB, check func() (problem string)) {
 		t.Fatal(err)
 	}
 }
+
+// Check fails the test if err is not nil. Any goroutine may call it.
+func Check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Error(err)
+	}
+}

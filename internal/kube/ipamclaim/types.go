@@ -5,7 +5,7 @@
 // The agent of the pod's node reads the IPAMClaim when the pod is bound, requests the addresses in its status
 // as static addresses, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's
 // pins keep these addresses from other pods. Before the virtual machine exists and after it is gone, the
-// controller pins them to the IPAMClaim instead ([PinHolder]; internal/controller/pins/ipamclaims.go).
+// controller pins them to the IPAMClaim instead ([PinHolder]; internal/controller/ipamclaims/ipamclaims.go).
 package ipamclaim
 
 import (

@@ -171,8 +171,8 @@ func (i Informer[T]) By(index, key string) []T {
 
 // On registers event handlers. The handler changed is called for each object that is already cached, and
 // whenever an object is added or updated. Its parameter was is the zero T for an added object. The handler
-// gone receives the last known state of a deleted object. The calls are serialized, and end when the informer
-// stops.
+// gone, which may be nil, receives the last known state of a deleted object. The calls are serialized, and end
+// when the informer stops.
 func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	return i.addHandlers(true, changed, gone)
 }
@@ -192,7 +192,7 @@ func (i Informer[T]) addHandlers(wantsCached bool, changed func(was, is T), gone
 		},
 		UpdateFunc: func(was, is T) { i.callHandler(is, func() { changed(was, is) }) },
 		DeleteFunc: func(d cache.DeletedObject[T]) {
-			if d.OptionalObj != *new(T) {
+			if gone != nil && d.OptionalObj != *new(T) {
 				i.callHandler(d.OptionalObj, func() { gone(d.OptionalObj) })
 			}
 		},
@@ -203,8 +203,11 @@ func (i Informer[T]) addHandlers(wantsCached bool, changed func(was, is T), gone
 	return nil
 }
 
+// Cache is an [Informer] of any kind.
+type Cache = interface{ HasSyncedChecker() cache.DoneChecker }
+
 // WaitForCacheSync waits until all caches have completed their initial list. It returns false if ctx ends first.
-func WaitForCacheSync(ctx context.Context, informers ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
+func WaitForCacheSync(ctx context.Context, informers ...Cache) bool {
 	for _, i := range informers {
 		select {
 		case <-ctx.Done():

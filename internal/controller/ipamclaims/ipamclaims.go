@@ -1,4 +1,6 @@
-package pins
+// Package ipamclaims pins the addresses that IPAMClaims list, and deletes the IPAMClaims of networks that their virtual
+// machines have left (obsolete.go).
+package ipamclaims
 
 import (
 	"context"
@@ -8,7 +10,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,61 +34,47 @@ const (
 	indexByBlockName    = "block"
 )
 
-// IPAMClaimPinner pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
+// Pinner pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
 // reconciles one block at a time.
-type IPAMClaimPinner struct {
-	Cluster *cluster.Client
-	// IPAMClaims is the informer of IPAMClaims. It must have the indexes of [IPAMClaimIndexers].
+type Pinner struct {
+	Cluster    *cluster.Client
 	IPAMClaims watch.Informer[*ipamclaim.IPAMClaim]
-	Pools      watch.Informer[*v2beta1.SpiderIPPool]
-	// MachinesKeepAddresses is set if virtual machines keep their addresses without IPAMClaims. Only then are
+	// machinesKeepAddresses is set if virtual machines keep their addresses without IPAMClaims. Only then are
 	// obsolete IPAMClaims deleted.
-	MachinesKeepAddresses bool
+	machinesKeepAddresses bool
 
+	pools  watch.Informer[*v2beta1.SpiderIPPool]
 	blocks watch.Informer[*ipblock.Object]
 	queue  reconcile.Queue[netip.Prefix]
 	events *reconcile.LastingEvents
 }
 
-// IPAMClaimIndexers returns the indexers that the informer of IPAMClaims needs.
-func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
-	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexByBlockName: ipamClaimBlockNames}
+// NewPinner returns a Pinner for one term.
+func NewPinner(t reconcile.Term, machinesKeepAddresses bool) *Pinner {
+	return &Pinner{
+		Cluster: t.Cluster, pools: t.Pools, blocks: t.Blocks, events: reconcile.NewLastingEvents(t.Events), machinesKeepAddresses: machinesKeepAddresses,
+		IPAMClaims: reconcile.NewSlimCache(ipamClaimSource{t.Cluster}, &ipamclaim.IPAMClaim{}, (*ipamclaim.IPAMClaim).Slim,
+			cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexByBlockName: ipamClaimBlockNames}),
+	}
 }
 
-// NewIPAMClaimPinner returns an IPAMClaimPinner that serves until this controller loses the leadership.
-// [IPAMClaimPinner.Run] starts its informers.
-func NewIPAMClaimPinner(ctx context.Context, c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
-	return &IPAMClaimPinner{
-		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix](ctx, "ipamclaims"), events: reconcile.NewLastingEvents(caches.Events),
-		IPAMClaims: reconcile.NewSlimCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, (*ipamclaim.IPAMClaim).Slim, IPAMClaimIndexers()),
-		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
-			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
+// Duty pins each unpinned address that an IPAMClaim lists, if the IPAMClaim's namespace may use the pool, and
+// removes the pin when the IPAMClaim is gone. It watches IPAMClaims as soon as their CRD is installed.
+func (h *Pinner) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	h.queue = reconcile.NewQueue[netip.Prefix](ctx, "ipamclaims")
+	watchClaims := func(ctx context.Context) {
+		if (ipamClaimSource{h.Cluster}).waitUntilServed(ctx) {
+			h.IPAMClaims.RunWithContext(ctx)
+		}
+	}
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{watchClaims},
+		Needs: []watch.Cache{h.pools, h.blocks}, // The CRD may never come, and a quorum read precedes each removal.
+		Begin: h.addEventHandlers,
+		Work: h.queue.Workers(1, t.Log, func(ctx context.Context, prefix netip.Prefix) (bool, error) {
+			again, err := h.Reconcile(ctx, prefix)
+			return again, errors.Join(err, h.deleteObsoleteInCachedBlock(ctx, prefix, t.Log))
 		}),
-	}
-}
-
-// Run pins each unpinned address that an IPAMClaim lists, if the IPAMClaim's namespace may use the pool, and
-// removes the pin when the IPAMClaim is gone. It runs until ctx ends, and starts no informer until the
-// IPAMClaim CRD is installed.
-func (h *IPAMClaimPinner) Run(ctx context.Context, log *slog.Logger) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() {
-		h.queue.RunWorkers(ctx, 1, log, func(ctx context.Context, prefix netip.Prefix) (bool, error) {
-			again, err := h.reconcile(ctx, prefix)
-			return again, errors.Join(err, h.deleteObsoleteInCachedBlock(ctx, prefix, log))
-		})
-	})
-	if err := h.addEventHandlers(); err != nil {
-		reconcile.Abandon(ctx, log, err)
-		return
-	}
-	if !(ipamClaimSource{h.Cluster}).waitUntilServed(ctx) {
-		return
-	}
-	wg.Go(func() { h.Pools.RunWithContext(ctx) })
-	if watch.WaitForCacheSync(ctx, h.Pools, h.blocks) {
-		h.IPAMClaims.RunWithContext(ctx)
 	}
 }
 
@@ -98,7 +85,7 @@ func ipamClaimBlockNames(ipamClaim *ipamclaim.IPAMClaim) (names []string, _ erro
 	return names, nil
 }
 
-func (h *IPAMClaimPinner) addEventHandlers() error {
+func (h *Pinner) addEventHandlers() error {
 	onIPAMClaim := func(ipamClaim *ipamclaim.IPAMClaim) {
 		if ipamClaim != nil {
 			for _, addr := range ipamClaim.Status.Addresses() {
@@ -125,12 +112,12 @@ func (h *IPAMClaimPinner) addEventHandlers() error {
 	return errors.Join(
 		h.IPAMClaims.On(func(was, is *ipamclaim.IPAMClaim) { onIPAMClaim(was); onIPAMClaim(is) }, onIPAMClaim),
 		h.blocks.On(func(_, is *ipblock.Object) { onBlock(is) }, onBlock),
-		h.Pools.On(onPool, func(*v2beta1.SpiderIPPool) {}))
+		h.pools.On(onPool, nil))
 }
 
 // FindByAddress returns the IPAMClaim in the namespace whose status lists the address. It asks the
 // API server only while the informer has not synced.
-func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error) {
+func (h *Pinner) FindByAddress(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error) {
 	var ipamClaims []ipamclaim.IPAMClaim
 	if !h.IPAMClaims.HasSynced() {
 		ipamClaims, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
@@ -148,9 +135,9 @@ func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, a
 	return holder, ok, nil
 }
 
-// reconcile updates the pins of IPAMClaims in a block. It makes no request if the cached block already
+// Reconcile updates the pins of IPAMClaims in a block. It makes no request if the cached block already
 // matches the cached IPAMClaims.
-func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
+func (h *Pinner) Reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
@@ -165,10 +152,10 @@ func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (a
 	return false, h.SyncBlockPins(ctx, prefix)
 }
 
-// deleteObsoleteInCachedBlock calls [IPAMClaimPinner.DeleteObsoleteIPAMClaims] for a block, and logs each deletion.
-func (h *IPAMClaimPinner) deleteObsoleteInCachedBlock(ctx context.Context, prefix netip.Prefix, log *slog.Logger) error {
+// deleteObsoleteInCachedBlock calls [Pinner.DeleteObsoleteIPAMClaims] for a block, and logs each deletion.
+func (h *Pinner) deleteObsoleteInCachedBlock(ctx context.Context, prefix netip.Prefix, log *slog.Logger) error {
 	b, ok := h.blocks.Get(lease.Name(prefix))
-	if !ok || !h.MachinesKeepAddresses {
+	if !ok || !h.machinesKeepAddresses {
 		return nil
 	}
 	deleted, err := h.DeleteObsoleteIPAMClaims(ctx, &b.Block)
@@ -180,7 +167,7 @@ func (h *IPAMClaimPinner) deleteObsoleteInCachedBlock(ctx context.Context, prefi
 
 // SyncBlockPins pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
 // gone.
-func (h *IPAMClaimPinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix) error {
+func (h *Pinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
 	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		d, err := h.diffPins(ctx, prefix, b)
@@ -226,8 +213,8 @@ func mayServe(c *ipamclaim.IPAMClaim, h lease.Holder) bool {
 	return isUser
 }
 
-func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
-	access := holder.NamespaceAccessChecker{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
+func (h *Pinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
+	access := holder.NamespaceAccessChecker{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.pools.All()...)}
 	named := map[lease.Pin]bool{}
 	for _, ipamClaim := range h.IPAMClaims.By(indexByBlockName, lease.Name(prefix)) {
 		for _, addr := range ipamClaim.Status.Addresses() {

@@ -1,4 +1,4 @@
-package pins
+package ipamclaims
 
 import (
 	"context"
@@ -24,7 +24,7 @@ import (
 //
 // Only IPAMClaims with a pin of their own in the block b are checked. While a pod of the machine may use an
 // address, the address is pinned to the machine instead.
-func (h *IPAMClaimPinner) DeleteObsoleteIPAMClaims(ctx context.Context, b *lease.Block) (deleted []string, err error) {
+func (h *Pinner) DeleteObsoleteIPAMClaims(ctx context.Context, b *lease.Block) (deleted []string, err error) {
 	for _, p := range b.Pins {
 		ipamClaim, ok := h.IPAMClaims.Get(p.Holder().Key())
 		if p.Holder().Kind != lease.HolderIPAMClaim || !ok || !slices.Contains(ipamClaim.Status.Addresses(), p.Addr) {
@@ -48,7 +48,7 @@ func (h *IPAMClaimPinner) DeleteObsoleteIPAMClaims(ctx context.Context, b *lease
 
 // isObsolete reports, by quorum reads, whether the IPAMClaim was generated for an existing virtual machine that
 // no longer has the IPAMClaim's network under the IPAMClaim's name.
-func (h *IPAMClaimPinner) isObsolete(ctx context.Context, ipamClaim *ipamclaim.IPAMClaim) (bool, error) {
+func (h *Pinner) isObsolete(ctx context.Context, ipamClaim *ipamclaim.IPAMClaim) (bool, error) {
 	owner := ipamClaim.OwningMachine()
 	awaitsOtherFinalizers := ipamClaim.DeletionTimestamp != nil && !slices.Contains(ipamClaim.Finalizers, ipamclaim.MachineFinalizer)
 	if owner == nil || awaitsOtherFinalizers {
@@ -72,7 +72,7 @@ func (h *IPAMClaimPinner) isObsolete(ctx context.Context, ipamClaim *ipamclaim.I
 
 // fetchCNINetworkName returns the name in the CNI configuration of a NetworkAttachmentDefinition, or an empty
 // string if that name is unknown. reference has the form [NAMESPACE/]NAME.
-func (h *IPAMClaimPinner) fetchCNINetworkName(ctx context.Context, defaultNamespace, reference string) (string, error) {
+func (h *Pinner) fetchCNINetworkName(ctx context.Context, defaultNamespace, reference string) (string, error) {
 	namespace, name, ok := strings.Cut(reference, "/")
 	if !ok {
 		namespace, name = defaultNamespace, reference
@@ -90,7 +90,7 @@ func (h *IPAMClaimPinner) fetchCNINetworkName(ctx context.Context, defaultNamesp
 
 // deleteIPAMClaim deletes an IPAMClaim, and then removes the finalizer of the ipam-extensions. In this order, the
 // retry after a failure still recognizes the IPAMClaim as obsolete.
-func (h *IPAMClaimPinner) deleteIPAMClaim(ctx context.Context, ipamClaim *ipamclaim.IPAMClaim) error {
+func (h *Pinner) deleteIPAMClaim(ctx context.Context, ipamClaim *ipamclaim.IPAMClaim) error {
 	client := h.Cluster.Kube().IPAMClaims(ipamClaim.Namespace)
 	err := client.Delete(ctx, ipamClaim.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(ipamClaim.UID))})
 	i := slices.Index(ipamClaim.Finalizers, ipamclaim.MachineFinalizer)
