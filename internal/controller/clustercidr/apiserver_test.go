@@ -157,6 +157,7 @@ func startSurveyed(t *testing.T, config *rest.Config, interval time.Duration) *s
 func runDuty(ctx context.Context, t *testing.T, client *cluster.Client, interval time.Duration) {
 	term := reconcile.Term{Cluster: client, Caches: reconcile.NewCaches(ctx, client, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	duty := clustercidr.Config{RefreshInterval: interval}.Duty(ctx, term)
+	duty.Feeds = append(duty.Feeds, term.Coordinators.RunWithContext)
 	apitest.Check(t, duty.Run(ctx))
 }
 

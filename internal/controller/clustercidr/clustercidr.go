@@ -67,7 +67,7 @@ type Config struct {
 func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r := &reconciler{
 		client:   t.Cluster.Kinds().Coordinators(),
-		informer: reconcile.NewCache(t.Cluster.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		informer: t.Coordinators,
 		sources:  cidrSources{kube: t.Cluster.Kube(), ciliumConfig: cmp.Or(c.CiliumConfigMap, defaultCiliumConfigMapName)},
 		queue:    reconcile.NewQueue[string](ctx, "coordinators"),
 		log:      t.Log,
@@ -79,7 +79,6 @@ func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		}
 	}
 	return reconcile.Duty{
-		Feeds: []reconcile.Loop{r.informer.RunWithContext},
 		Needs: []watch.Cache{r.informer},
 		Begin: func() error { return r.informer.On(changed, nil) },
 		Work:  append(r.queue.Workers(1, t.Log, r.reconcile), refresh),

@@ -56,7 +56,9 @@ func (n *networks) render(t *testing.T, trusted string) (end func()) {
 	go func() {
 		defer close(ended)
 		term := reconcile.Term{Cluster: n.controller, Caches: reconcile.NewCaches(ctx, n.controller, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-		apitest.Check(t, multus.Config{TrustedNamespaces: trusted}.Duty(ctx, term).Run(ctx))
+		duty := multus.Config{TrustedNamespaces: trusted}.Duty(ctx, term)
+		duty.Feeds = append(duty.Feeds, term.Networks.Run)
+		apitest.Check(t, duty.Run(ctx))
 	}()
 	end = func() { cancel(); <-ended }
 	t.Cleanup(end)

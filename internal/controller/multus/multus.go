@@ -5,10 +5,10 @@ package multus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -20,7 +20,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -34,8 +33,6 @@ const (
 	// indexByOwnerUID indexes NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig that they were
 	// rendered from.
 	indexByOwnerUID = "owner"
-	// crdPollPeriod is how often the controller checks whether Multus has been installed.
-	crdPollPeriod = 5 * time.Second
 )
 
 // reconciler maintains a NetworkAttachmentDefinition for each SpiderMultusConfig.
@@ -43,7 +40,7 @@ type reconciler struct {
 	kube        *kube.Clients
 	kinds       *crds.Clients
 	configs     watch.Informer[*v2beta1.SpiderMultusConfig]
-	definitions watch.Informer[*nadv1.NetworkAttachmentDefinition]
+	definitions *reconcile.Networks
 	queue       reconcile.Queue[string]
 	events      record.EventRecorder
 	log         *slog.Logger
@@ -66,16 +63,12 @@ func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		configs: reconcile.NewSlimCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, stubLargeConfig, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
 			indexByDefinitionName: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
 		}),
-		definitions: reconcile.NewSlimCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, stubLargeDefinition, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
-			indexByOwnerUID: ownerIndexKeys,
-		}),
-		queue:  reconcile.NewQueue[string](ctx, "networks"),
-		events: t.Events, log: t.Log, trustedNamespaces: conf.TrustedNamespaces,
+		definitions: t.Networks,
+		queue:       reconcile.NewQueue[string](ctx, "networks"),
+		events:      t.Events, log: t.Log, trustedNamespaces: conf.TrustedNamespaces,
 	}
-	watchDefinitions := func(ctx context.Context) {
-		if r.waitForMultusCRD(ctx) {
-			r.definitions.RunWithContext(ctx)
-		}
+	t.Networks.OnMissing = func(err error) {
+		t.Log.Info("there are no NetworkAttachmentDefinitions in this cluster: SpiderMultusConfigs are rendered once Multus is installed", "err", err)
 	}
 	watchConfigs := func(ctx context.Context) {
 		if watch.WaitForCacheSync(ctx, r.definitions) {
@@ -83,27 +76,10 @@ func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		}
 	}
 	return reconcile.Duty{
-		Feeds: []reconcile.Loop{watchDefinitions, watchConfigs},
+		Feeds: []reconcile.Loop{watchConfigs},
 		Needs: []watch.Cache{r.configs, r.definitions},
 		Begin: r.addEventHandlers,
 		Work:  r.queue.Workers(1, t.Log, r.reconcile),
-	}
-}
-
-// waitForMultusCRD waits until NetworkAttachmentDefinitions can be listed, and returns false if ctx ends
-// first. It logs once that it is waiting.
-func (r *reconciler) waitForMultusCRD(ctx context.Context) bool {
-	for logged := false; ; logged = true {
-		_, err := r.kube.Networks(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
-		if err == nil {
-			return true
-		}
-		if !logged && ctx.Err() == nil {
-			r.log.Info("there are no NetworkAttachmentDefinitions in this cluster: SpiderMultusConfigs are rendered once Multus is installed", "err", err)
-		}
-		if !clock.Sleep(ctx, crdPollPeriod, nil) {
-			return false
-		}
 	}
 }
 
@@ -111,18 +87,13 @@ func (r *reconciler) waitForMultusCRD(ctx context.Context) bool {
 // when its NetworkAttachmentDefinition is changed or deleted. They also queue it when another object may have
 // given up the name that its definition needs.
 func (r *reconciler) addEventHandlers() error {
-	err := r.configs.On(
-		func(was, is *v2beta1.SpiderMultusConfig) {
-			r.queue.Add(is.Namespace + "/" + is.Name)
-			if was != nil && definitionKey(was) != definitionKey(is) {
-				r.enqueueConfigsOfDefinition(definitionKey(was))
-			}
-		},
-		func(was *v2beta1.SpiderMultusConfig) { r.enqueueConfigsOfDefinition(definitionKey(was)) })
-	if err != nil {
-		return err
+	configChanged := func(was, is *v2beta1.SpiderMultusConfig) {
+		r.queue.Add(is.Namespace + "/" + is.Name)
+		if was != nil && definitionKey(was) != definitionKey(is) {
+			r.enqueueConfigsOfDefinition(definitionKey(was))
+		}
 	}
-	changed := func(nad *nadv1.NetworkAttachmentDefinition) {
+	changed := func(nad *reconcile.Network) {
 		if nad == nil {
 			return
 		}
@@ -131,11 +102,10 @@ func (r *reconciler) addEventHandlers() error {
 			r.queue.Add(nad.Namespace + "/" + owner.Name)
 		}
 	}
-	return r.definitions.On(
-		func(was, is *nadv1.NetworkAttachmentDefinition) {
-			changed(was)
-			changed(is)
-		}, changed)
+	return errors.Join(
+		r.definitions.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByOwnerUID: ownerIndexKeys}),
+		r.configs.On(configChanged, func(was *v2beta1.SpiderMultusConfig) { r.enqueueConfigsOfDefinition(definitionKey(was)) }),
+		r.definitions.On(func(was, is *reconcile.Network) { changed(was); changed(is) }, changed))
 }
 
 // enqueueConfigsOfDefinition queues all SpiderMultusConfigs that render into the NetworkAttachmentDefinition
@@ -153,7 +123,7 @@ func definitionKey(smc *v2beta1.SpiderMultusConfig) string {
 }
 
 // ownerIndexKeys is the index function of [indexByOwnerUID]: it returns the UID of the owning SpiderMultusConfig.
-func ownerIndexKeys(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
+func ownerIndexKeys(nad *reconcile.Network) ([]string, error) {
 	if owner := owningMultusConfig(nad); owner != nil {
 		return []string{string(owner.UID)}, nil
 	}
@@ -161,7 +131,7 @@ func ownerIndexKeys(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
 }
 
 // owningMultusConfig returns the owner reference to the SpiderMultusConfig that nad was rendered from, or nil.
-func owningMultusConfig(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
+func owningMultusConfig(nad metav1.Object) *metav1.OwnerReference {
 	owner := metav1.GetControllerOf(nad)
 	if owner == nil || owner.Kind != kindMultusConfig || owner.APIVersion != v2beta1.GroupVersion().String() {
 		return nil
@@ -190,11 +160,11 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 		r.warnNotRendered(smc, fmt.Sprintf("cannot be rendered: %s", err))
 		return false, nil
 	}
-	nad, exists := r.definitions.Get(smc.Namespace + "/" + want.Name)
+	cached, exists := r.definitions.Get(smc.Namespace + "/" + want.Name)
 	if !exists {
 		err = r.createDefinition(ctx, smc, want)
-	} else if nad, err = fetchIfStub(ctx, nad, r.kube.Networks(nad.Namespace).Get); err != nil {
-		return false, err
+	} else if nad, unread := fetchIfStub(ctx, &cached.NetworkAttachmentDefinition, r.kube.Networks(cached.Namespace).Get); unread != nil {
+		return false, unread
 	} else if reason := r.ownershipConflict(smc, want, nad); reason != "" {
 		r.warnNotRendered(smc, reason)
 		return false, nil

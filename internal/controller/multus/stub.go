@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -15,19 +14,13 @@ import (
 
 // A SpiderMultusConfig and its definition are compared as a whole, so they have no smaller decoded form. The caches
 // keep only a stub of a large object, with the fields that they are indexed by. A stub has no generation.
+// [reconcile.Network] is the cached form of a definition.
 
 func stubLargeConfig(smc *v2beta1.SpiderMultusConfig) {
 	if bounded.Size(smc) > bounded.CachedBytes {
 		name := bounded.Name(smc.DefinitionName())
 		*smc = v2beta1.SpiderMultusConfig{ObjectMeta: bounded.Meta(&smc.ObjectMeta)}
 		smc.Generation, smc.Annotations = 0, map[string]string{v2beta1.AnnotationDefinitionName: name}
-	}
-}
-
-func stubLargeDefinition(nad *nadv1.NetworkAttachmentDefinition) {
-	if bounded.Size(nad) > bounded.CachedBytes {
-		*nad = nadv1.NetworkAttachmentDefinition{ObjectMeta: bounded.Meta(&nad.ObjectMeta)}
-		nad.Generation = 0
 	}
 }
 

@@ -67,7 +67,7 @@ func (n *tenant) start(settings Settings, refresh time.Duration) {
 	})
 	api := apitest.Must[*cluster.Client](n.T)(cluster.New(config, nil))
 	caches := reconcile.NewCaches(n.Context(), api, 0)
-	delays := timing{settle: 10 * time.Millisecond, podListUpdate: 50 * time.Millisecond, refresh: refresh, crdPoll: time.Second}
+	delays := timing{settle: 10 * time.Millisecond, podListUpdate: 50 * time.Millisecond, refresh: refresh}
 	var wg sync.WaitGroup
 	n.Cleanup(wg.Wait)
 	duty := settings.dutyWithTiming(n.Context(), reconcile.Term{Cluster: api, Caches: caches, Log: slog.New(slog.NewTextHandler(n.Output(), nil))}, delays)

@@ -7,10 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
@@ -78,22 +76,6 @@ func parseNetwork(config string) network {
 	return network{kind: kindRouted}
 }
 
-// definition is the form in which a NetworkAttachmentDefinition is cached.
-type definition struct {
-	metav1.TypeMeta
-	metav1.ObjectMeta
-	network
-}
-
-func decodeDefinition(stored *nadv1.NetworkAttachmentDefinition) *definition {
-	return &definition{ObjectMeta: bounded.Meta(&stored.ObjectMeta), network: parseNetwork(stored.Spec.Config)}
-}
-
-// DeepCopyObject implements [runtime.Object].
-func (d *definition) DeepCopyObject() runtime.Object {
-	return &definition{d.TypeMeta, *d.DeepCopy(), d.network}
-}
-
 // fetchKind reads a NetworkAttachmentDefinition by namespace/name. Its kind is unknown if there is none, if a
 // pod's annotation has given an impossible name, or if the chart was installed without the rights for Multus'
 // objects.
@@ -131,8 +113,8 @@ func (s Settings) defaultNetwork() string { return cmp.Or(s.ClusterNetwork, s.Un
 type classifier struct {
 	Settings
 	kube *kube.Clients
-	// cached looks a definition up. It is nil while there is no filled cache.
-	cached func(key string) (*definition, bool)
+	// cached returns the kind of a cached network. It is nil while there is no filled cache.
+	cached func(key string) networkKind
 	// fetched holds the kinds that were read instead. Networks beyond [bounded.NetworkReads] are unknown.
 	fetched map[string]networkKind
 }
@@ -146,10 +128,7 @@ func (c *classifier) classify(ctx context.Context, name string) (networkKind, er
 		return kindUnderlay, nil
 	}
 	if c.cached != nil {
-		if d, ok := c.cached(name); ok {
-			return d.kind, nil
-		}
-		return kindUnknown, nil
+		return c.cached(name), nil
 	}
 	if kind, ok := c.fetched[name]; ok || len(c.fetched) == bounded.NetworkReads {
 		return kind, nil

@@ -36,8 +36,6 @@ type timing struct {
 	podListUpdate time.Duration
 	// refresh is how often an unchanged event is written again. By default, events expire after an hour.
 	refresh time.Duration
-	// crdPoll is how often the reconciler checks whether Multus has been installed.
-	crdPoll time.Duration
 }
 
 // reconciler keeps the events of the NetworkPolicies current, namespace by namespace.
@@ -47,10 +45,10 @@ type reconciler struct {
 	timing   timing
 	caches   *reconcile.Caches
 	// policies holds only the pod selector and the acknowledgement of each policy.
-	policies    watch.Informer[*networkPolicy]
-	definitions watch.Informer[*definition]
-	queue       reconcile.Queue[string]
-	informers   sync.WaitGroup
+	policies  watch.Informer[*networkPolicy]
+	networkOf func(*reconcile.Network) network
+	queue     reconcile.Queue[string]
+	informers sync.WaitGroup
 	// watched holds the namespaces whose pods are watched. Only the queue's single worker uses it.
 	watched map[string]*watchedNamespace
 }
@@ -65,7 +63,7 @@ type watchedNamespace struct {
 
 // Duty keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface.
 func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
-	return s.dutyWithTiming(ctx, t, timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute, crdPoll: 30 * time.Second})
+	return s.dutyWithTiming(ctx, t, timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute})
 }
 
 func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays timing) reconcile.Duty {
@@ -77,11 +75,9 @@ func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays t
 				indexByNamespace: func(p *networkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
 			},
 		}),
-		definitions: watch.NewDecodingInformer(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, decodeDefinition, watch.Options[*definition]{
-			Indexers: cache.TypedIndexers[*definition]{indexByUnderlayIPAM: underlayIPAMKeys},
-		}),
-		queue:   reconcile.NewQueue[string](ctx, "networkpolicies"),
-		watched: map[string]*watchedNamespace{},
+		networkOf: reconcile.Digest(t.Networks, func(n *nadv1.NetworkAttachmentDefinition) network { return parseNetwork(n.Spec.Config) }),
+		queue:     reconcile.NewQueue[string](ctx, "networkpolicies"),
+		watched:   map[string]*watchedNamespace{},
 	}
 	work := func(ctx context.Context) {
 		defer r.informers.Wait()
@@ -90,17 +86,10 @@ func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays t
 		})
 	}
 	return reconcile.Duty{
-		Feeds: []reconcile.Loop{r.policies.RunWithContext, r.watchDefinitions},
+		Feeds: []reconcile.Loop{r.policies.RunWithContext},
 		Needs: []watch.Cache{r.policies, t.Endpoints, t.Blocks},
 		Begin: r.addEventHandlers,
 		Work:  []reconcile.Loop{work},
-	}
-}
-
-// watchDefinitions runs the informer of NetworkAttachmentDefinitions as soon as their CRD is installed.
-func (r *reconciler) watchDefinitions(ctx context.Context) {
-	if reconcile.AwaitNetworkKind(ctx, r.kube, r.timing.crdPoll) {
-		r.definitions.RunWithContext(ctx)
 	}
 }
 
@@ -112,7 +101,7 @@ func (r *reconciler) addEventHandlers() error {
 			r.enqueue(e.Namespace)
 		}
 	}
-	definitionChanged := func(*definition) {
+	definitionChanged := func(*reconcile.Network) {
 		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(indexByNamespace) {
 			r.enqueue(namespace)
 		}
@@ -122,8 +111,9 @@ func (r *reconciler) addEventHandlers() error {
 			indexByNamespace: func(e *holder.Endpoint) ([]string, error) { return []string{e.Namespace}, nil },
 		}),
 		r.caches.Endpoints.On(func(_, is *holder.Endpoint) { endpointChanged(is) }, endpointChanged),
-		r.definitions.On(func(was, is *definition) {
-			if was == nil || was.network != is.network {
+		r.caches.Networks.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByUnderlayIPAM: r.underlayIPAMKeys}),
+		r.caches.Networks.On(func(was, is *reconcile.Network) {
+			if was == nil || r.networkOf(was) != r.networkOf(is) {
 				definitionChanged(is)
 			}
 		}, definitionChanged),
@@ -142,8 +132,13 @@ func (r *reconciler) reconcile(ctx, leadership context.Context, namespace string
 		return nil
 	}
 	networks := &classifier{Settings: r.settings, kube: r.kube}
-	if r.definitions.HasSynced() {
-		networks.cached = r.definitions.Get
+	if r.caches.Networks.HasSynced() {
+		networks.cached = func(key string) networkKind {
+			if n, ok := r.caches.Networks.Get(key); ok {
+				return r.networkOf(n).kind
+			}
+			return kindUnknown
+		}
 	}
 	defaultKind, err := networks.classify(ctx, r.settings.defaultNetwork())
 	if err != nil {

@@ -3,6 +3,7 @@ package netpolicy
 import (
 	"slices"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -16,8 +17,8 @@ const (
 	otherIPAM           = "other"
 )
 
-func underlayIPAMKeys(n *definition) ([]string, error) {
-	switch {
+func (r *reconciler) underlayIPAMKeys(cached *reconcile.Network) ([]string, error) {
+	switch n := r.networkOf(cached); {
 	case n.kind == kindRouted, n.kind == kindUnknown:
 		return nil, nil
 	case n.usesHoldfastIPAM:
@@ -30,10 +31,10 @@ func underlayIPAMKeys(n *definition) ([]string, error) {
 // namespace's endpoints answer that. If the cluster can have underlay pods without an endpoint, only a watch
 // finds them.
 func (r *reconciler) mayHaveUnderlayPods(namespace string, isDefaultUnderlay bool) bool {
-	if len(r.definitions.By(indexByUnderlayIPAM, otherIPAM)) > 0 {
+	if len(r.caches.Networks.By(indexByUnderlayIPAM, otherIPAM)) > 0 {
 		return true
 	}
-	hasUnderlayNetwork := isDefaultUnderlay || len(r.definitions.By(indexByUnderlayIPAM, holdfastIPAM)) > 0
+	hasUnderlayNetwork := isDefaultUnderlay || len(r.caches.Networks.By(indexByUnderlayIPAM, holdfastIPAM)) > 0
 	if hasUnderlayNetwork && r.settings.SomePodsLackEndpoints {
 		return true
 	}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -129,14 +128,14 @@ func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	}
 	return reconcile.Duty{
 		Needs: []watch.Cache{t.Pools, t.Nodes},
-		Begin: func() error { return r.followPoolsAndNodes(limited) },
+		Begin: func() error { return r.addEventHandlers(limited) },
 		Work:  append(r.queue.Workers(1, t.Log, check), watchPods),
 	}
 }
 
-// followPoolsAndNodes has the waiting pods checked again when a pool or the labels of a node change. It signals to
-// limited when a pool has a limit on nodes.
-func (r *reconciler) followPoolsAndNodes(limited chan<- struct{}) error {
+// addEventHandlers has the waiting pods checked again when a pool, a network or the labels of a node change. It
+// signals to limited when a pool has a limit on nodes.
+func (r *reconciler) addEventHandlers(limited chan<- struct{}) error {
 	poolChanged := func(was, is *v2beta1.SpiderIPPool) {
 		if was != nil && was.UID == is.UID && was.Generation == is.Generation {
 			return
@@ -160,7 +159,13 @@ func (r *reconciler) followPoolsAndNodes(limited chan<- struct{}) error {
 			r.enqueue(r.events.Topics()...)
 		}
 	}
+	networkChanged := func(was, is *reconcile.Network) {
+		if pods := r.pods.Load(); pods != nil && (was == nil || was.ResourceVersion != is.ResourceVersion) {
+			r.enqueuePlaced(pods.By(indexByNetwork, is.Namespace+"/"+is.Name)...)
+		}
+	}
 	return errors.Join(
+		r.Caches.Networks.On(networkChanged, nil),
 		r.Caches.Pools.On(poolChanged, func(was *v2beta1.SpiderIPPool) { poolChanged(nil, was) }),
 		r.Caches.Nodes.On(nodeChanged, func(*corev1.Node) { r.nodesAreCurrent.Store(false) }))
 }
@@ -197,7 +202,7 @@ func (r *reconciler) somePoolLimitsNodes() bool {
 	return slices.ContainsFunc(r.Caches.Pools.All(), affinity.LimitsNodes)
 }
 
-// watchPodsWhileNeeded watches Pending pods and networks, until no pod can be misplaced or ctx ends.
+// watchPodsWhileNeeded watches Pending pods, until no pod can be misplaced or ctx ends.
 func (r *reconciler) watchPodsWhileNeeded(ctx context.Context) error {
 	pods := watch.NewDecodingInformer(r.Kube.Pods(metav1.NamespaceAll), &corev1.Pod{}, r.decodePod, watch.Options[*pendingPod]{
 		Narrow: func(o *metav1.ListOptions) { o.FieldSelector = "status.phase=Pending,spec.hostNetwork=false" },
@@ -222,20 +227,7 @@ func (r *reconciler) watchPodsWhileNeeded(ctx context.Context) error {
 	if !watch.WaitForCacheSync(ctx, pods) || !isNeeded() {
 		return nil
 	}
-	networks := watch.New(r.Kube.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, watch.Options[*nadv1.NetworkAttachmentDefinition]{
-		Slim: func(n *nadv1.NetworkAttachmentDefinition) {
-			n.ObjectMeta, n.Spec.Config = bounded.Meta(&n.ObjectMeta), ""
-		},
-	})
-	err := networks.On(func(_, is *nadv1.NetworkAttachmentDefinition) {
-		r.enqueuePlaced(pods.By(indexByNetwork, is.Namespace+"/"+is.Name)...)
-	}, nil)
-	watches.Go(func() {
-		if reconcile.AwaitNetworkKind(ctx, r.Kube, idleCheckInterval) {
-			networks.RunWithContext(ctx)
-		}
-	})
-	for err == nil && clock.Sleep(ctx, idleCheckInterval, nil) && isNeeded() {
+	for clock.Sleep(ctx, idleCheckInterval, nil) && isNeeded() {
 	}
-	return err
+	return nil
 }

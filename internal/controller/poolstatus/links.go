@@ -1,14 +1,10 @@
 package poolstatus
 
 import (
-	"context"
 	"errors"
 	"slices"
-	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
@@ -16,9 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -27,46 +21,17 @@ import (
 // In a cluster with Holdfast's routed network, each pool is either for that network or for a LAN. The first evidence
 // goes into [v1alpha1.RoutedAnnotation], by which agents, webhook and kubectl plugin keep the two apart.
 
-const (
-	// networkKindPoll is how often the reconciler checks whether Multus has been installed.
-	networkKindPoll = 30 * time.Second
-	indexByPool     = "pool"
-)
+// indexByPool indexes networks by [poolsNamedForLAN].
+const indexByPool = "pool"
 
-// lanNetwork is a NetworkAttachmentDefinition, with the pools that it names for a LAN.
-type lanNetwork struct {
-	metav1.TypeMeta
-	metav1.ObjectMeta
-	pools []string
-}
-
-// DeepCopyObject implements [runtime.Object].
-func (n *lanNetwork) DeepCopyObject() runtime.Object {
-	return &lanNetwork{n.TypeMeta, *n.DeepCopy(), slices.Clone(n.pools)}
-}
-
-func decodeLANNetwork(stored *nadv1.NetworkAttachmentDefinition) *lanNetwork {
-	network := &lanNetwork{ObjectMeta: bounded.Meta(&stored.ObjectMeta)}
+// poolsNamedForLAN returns the pools that a network names, unless it is the routed network.
+func poolsNamedForLAN(stored *nadv1.NetworkAttachmentDefinition) []string {
 	n, _ := why.ParseNetwork(stored.Name, stored.Spec.Config) // An invalid network names no pool.
 	pools := slices.Concat(n.IPv4, n.IPv6)
-	if n.Config.Plugin != selection.RoutedPlugin && len(pools) <= bounded.PoolNames {
-		network.pools = slices.DeleteFunc(pools, func(name string) bool { return len(name) > bounded.NameBytes })
+	if n.Config.Plugin == selection.RoutedPlugin || len(pools) > bounded.PoolNames {
+		return nil
 	}
-	return network
-}
-
-func newLANNetworkCache(client *kube.Clients) watch.Informer[*lanNetwork] {
-	return watch.NewDecodingInformer(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, decodeLANNetwork, watch.Options[*lanNetwork]{
-		Indexers: cache.TypedIndexers[*lanNetwork]{indexByPool: func(n *lanNetwork) ([]string, error) { return n.pools, nil }},
-	})
-}
-
-// watchLANNetworks fills the cache of networks until ctx ends, if the cluster has a routed network.
-func (r *reconciler) watchLANNetworks(ctx context.Context) {
-	if r.settings.Selection.RoutedNetwork != "" && reconcile.AwaitNetworkKind(ctx, r.Cluster.Kube(), networkKindPoll) {
-		r.lanNetworks.RunWithContext(ctx)
-	}
-	<-ctx.Done()
+	return slices.DeleteFunc(pools, func(name string) bool { return len(name) > bounded.NameBytes })
 }
 
 // followEvidenceOfLinks queues the pools that a network names, and those in the subnet of a pool that has just been
@@ -77,8 +42,11 @@ func (r *reconciler) followEvidenceOfLinks() error {
 			r.queue.Add(pool.Name)
 		}
 	}
-	networkChanged := func(_, is *lanNetwork) {
-		for _, name := range is.pools {
+	networkChanged := func(was, is *reconcile.Network) {
+		if was != nil && was.ResourceVersion == is.ResourceVersion {
+			return
+		}
+		for _, name := range r.lanPoolsOf(is) {
 			if pool, ok := r.Pools.Get(name); ok {
 				enqueue(pool)
 			}
@@ -91,7 +59,12 @@ func (r *reconciler) followEvidenceOfLinks() error {
 			}
 		}
 	}
-	return errors.Join(r.lanNetworks.On(networkChanged, nil), r.Pools.On(poolChanged, nil))
+	err := r.Pools.On(poolChanged, nil)
+	if r.lanPoolsOf == nil {
+		return err
+	}
+	index := func(n *reconcile.Network) ([]string, error) { return r.lanPoolsOf(n), nil }
+	return errors.Join(err, r.Networks.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByPool: index}), r.Networks.On(networkChanged, nil))
 }
 
 // missingDefaults returns the JSON Patch with the defaults that a pool lacks, and with the kind of its link once that
@@ -152,7 +125,7 @@ func (r *reconciler) classifyAddressesInUse(pool *v2beta1.SpiderIPPool) (onLAN, 
 // isNamedForLAN reports whether a LAN's network names the pool. A tenant's network says nothing about a pool that may
 // be closed to its namespace.
 func (r *reconciler) isNamedForLAN(pool *v2beta1.SpiderIPPool) bool {
-	return slices.ContainsFunc(r.lanNetworks.By(indexByPool, pool.Name), func(n *lanNetwork) bool {
+	return slices.ContainsFunc(r.Networks.By(indexByPool, pool.Name), func(n *reconcile.Network) bool {
 		isOpen := pool.Spec.NamespaceAffinity == nil && selection.IsForNamespace(pool, n.Namespace, nil)
 		return isOpen || n.Namespace == r.settings.Selection.InstallNamespace
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -54,11 +55,13 @@ func TestPoolLearnsItsKindOfLinkFromTheFirstEvidence(t *testing.T) {
 		"the cluster has no routed network":      {plugin: "macvlan", namespace: "shop", noRoutedNetwork: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &reconciler{Term: reconcile.Term{Caches: reconcile.NewCaches(t.Context(), client, 0)}, lanNetworks: newLANNetworkCache(client.Kube()), addressesByPool: map[string]parsedPoolAddresses{}}
+			r := &reconciler{Term: reconcile.Term{Caches: reconcile.NewCaches(t.Context(), client, 0)}, addressesByPool: map[string]parsedPoolAddresses{}}
 			r.settings.Selection = why.AgentSettings{RoutedNetwork: "holdfast", InstallNamespace: "kube-system"}
 			if c.noRoutedNetwork {
 				r.settings.Selection.RoutedNetwork = ""
 			}
+			r.lanPoolsOf = reconcile.Digest(r.Networks, poolsNamedForLAN)
+			apitest.Check(t, r.followEvidenceOfLinks())
 			newPool := func(name, ips, routed string) *v2beta1.SpiderIPPool {
 				pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"a": "b"}},
 					Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{ips}}}
@@ -85,7 +88,7 @@ func TestPoolLearnsItsKindOfLinkFromTheFirstEvidence(t *testing.T) {
 			if c.plugin != "" {
 				network := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "lan"}}
 				network.Spec.Config = fmt.Sprintf(`{"type": %q, "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["own"]}}`, c.plugin)
-				err = errors.Join(err, r.lanNetworks.GetStore().Add(decodeLANNetwork(network)))
+				err = errors.Join(err, r.Networks.GetStore().Add(r.Networks.Decode(network)))
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -71,9 +71,8 @@ type reconciler struct {
 	settings Settings
 	queue    reconcile.Queue[string]
 	former   formerPools
-	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
-	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
-	lanNetworks   watch.Informer[*lanNetwork]
+	// lanPoolsOf is nil in a cluster without a routed network.
+	lanPoolsOf    func(*reconcile.Network) []string
 	lastingEvents *reconcile.LastingEvents
 
 	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
@@ -134,8 +133,6 @@ func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r := &reconciler{
 		Term: t, settings: s, queue: reconcile.NewQueue[string](ctx, "pools"),
 
-		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
-		lanNetworks:   newLANNetworkCache(t.Cluster.Kube()),
 		lastingEvents: reconcile.NewLastingEvents(t.Events),
 
 		nodeNumberingQueue: reconcile.NewQueue[struct{}](ctx, "numbers"),
@@ -152,9 +149,11 @@ func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
+	if s.Selection.RoutedNetwork != "" {
+		r.lanPoolsOf = reconcile.Digest(t.Networks, poolsNamedForLAN)
+	}
 	return reconcile.Duty{
-		Feeds: []reconcile.Loop{r.coordinators.RunWithContext, r.watchLANNetworks},
-		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.coordinators},
+		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.Coordinators},
 		Begin: r.addEventHandlers,
 		Work: slices.Concat(
 			r.queue.Workers(concurrentPools, t.Log, r.reconcile),
@@ -172,7 +171,7 @@ func (r *reconciler) addEventHandlers() error {
 		r.Subnets.On(r.spiderSubnetChanged, r.enqueuePoolsOfSpiderSubnet),
 		r.ReservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted),
 		r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }),
-		r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
+		r.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
 		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }),
 		r.followEvidenceOfLinks())
 	r.countNodes()

@@ -27,7 +27,7 @@ func (r *reconciler) setReachableCondition(pool *v2beta1.SpiderIPPool, addrs *ne
 		Type: v2beta1.ConditionReachable, Status: metav1.ConditionTrue, Reason: "NothingFound", Message: "nothing is known to prevent it",
 	}
 	if specErr == nil {
-		if services := overlappingServiceCIDRs(addrs, r.coordinators.All()); len(services) > 0 {
+		if services := overlappingServiceCIDRs(addrs, r.Coordinators.All()); len(services) > 0 {
 			c.Status, c.Reason = metav1.ConditionFalse, "OverlapsServices"
 			c.Message = fmt.Sprintf("the addresses overlap with %s, the network of services: what pods send there goes to services. "+
 				"Use another subnet", strings.Join(services, " and "))

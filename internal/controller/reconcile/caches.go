@@ -50,9 +50,11 @@ const (
 	IndexAutomaticPoolsBySubnet = "subnet"
 )
 
-// Caches holds the informers that several reconcilers share. They run only in the leader: no other process
-// watches all objects of a kind. Those of blocks, nodes, pools, reservations and subnets find objects by their addresses,
-// with [watch.Informer.Overlapping].
+// Caches has the one cache of each kind that several duties read. They run only in the leader. The webhook runs in
+// every controller, so it has its own cache of pools, without their large status.
+//
+// Those of blocks, nodes, pools, reservations and subnets find objects by their addresses, with
+// [watch.Informer.Overlapping].
 type Caches struct {
 	Blocks       watch.Informer[*ipblock.Object]
 	Endpoints    watch.Informer[*holder.Endpoint]
@@ -60,6 +62,8 @@ type Caches struct {
 	Nodes        watch.Informer[*corev1.Node]
 	Pools        watch.Informer[*v2beta1.SpiderIPPool]
 	ReservedIPs  watch.Informer[*v2beta1.SpiderReservedIP]
+	Coordinators watch.Informer[*v2beta1.SpiderCoordinator]
+	Networks     *Networks
 	// Subnets is filled only if subnets are enabled: their duty runs it, and [Caches.Run] does not.
 	Subnets watch.Informer[*v2beta1.SpiderSubnet]
 	// Events records the reconcilers' Kubernetes events.
@@ -92,7 +96,9 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Subnets: watch.New(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, watch.Options[*v2beta1.SpiderSubnet]{
 			Resync: defaultResyncPeriod, Networks: func(s *v2beta1.SpiderSubnet) []netip.Prefix { return ParseNetwork(s.Spec.Subnet) },
 		}),
-		Events: kube.NewEventRecorder(ctx, c.Kube(), ""),
+		Coordinators: NewCache(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		Networks:     newNetworks(c.Kube()),
+		Events:       kube.NewEventRecorder(ctx, c.Kube(), ""),
 	}
 }
 
@@ -106,6 +112,8 @@ func (c *Caches) Run(ctx context.Context) {
 	wg.Go(func() { c.Nodes.RunWithContext(ctx) })
 	wg.Go(func() { c.Pools.RunWithContext(ctx) })
 	wg.Go(func() { c.ReservedIPs.RunWithContext(ctx) })
+	wg.Go(func() { c.Coordinators.RunWithContext(ctx) })
+	wg.Go(func() { c.Networks.Run(ctx) })
 }
 
 // PoolOf returns the name of a pool that has the address, or "".
