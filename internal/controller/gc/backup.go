@@ -15,8 +15,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // RestoreErasedStatuses is the duty that writes the status of a SpiderEndpoint again if applying an export has erased
@@ -34,17 +32,6 @@ func RestoreErasedStatuses(ctx context.Context, t reconcile.Term) reconcile.Duty
 			return false, restoreErasedStatus(ctx, t.Cluster, t.Caches, was)
 		}),
 	}
-}
-
-// omitsPinnedAddress reports whether an earlier state of an endpoint lacks an address that is pinned to its identity. A
-// watch that has expired skips states, and to write such a state again would give that address up.
-func omitsPinnedAddress(caches *reconcile.Caches, was *lease.Endpoint) bool {
-	isOmitted := func(p lease.Pin) bool {
-		return p.Identity.Same(identity.OfEndpoint(was, p.Identity.Interface)) && !p.Releasing && !was.Has(p.Addr)
-	}
-	return slices.ContainsFunc(caches.Blocks.By(reconcile.IndexBlocksByPod, was.Namespace+"/"+was.Pod), func(b *ipblock.Object) bool {
-		return slices.ContainsFunc(b.Block.Pins, isOmitted)
-	})
 }
 
 // restoreErasedStatus gives an endpoint the status of its previous state, unless it has a status again. If that state is

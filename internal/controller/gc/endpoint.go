@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -13,6 +15,55 @@ import (
 
 // Pod identifies a pod by namespace and name.
 type Pod struct{ Namespace, Name string }
+
+// enqueueEndpoint queues a SpiderEndpoint that outlives its pod and may need a clean-up. That is so if the
+// endpoint lists no address, or lists an address that the cached blocks do not pin.
+func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
+	unpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
+	if !e.Record.Sticky {
+		return
+	}
+	if len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, unpinned) {
+		r.queue.AddAfter(checkEndpoint{e.Namespace, e.Name}, unneededAddressCheckDelay)
+	}
+}
+
+// enqueueEndpointsOfRemovedPins queues the SpiderEndpoints that may list an address whose pin is gone. The worker that
+// removed the pin may not have learned of its success, or may have been another leader's.
+func (r *reconciler) enqueueEndpointsOfRemovedPins(was, is *lease.Block) {
+	for _, p := range was.Pins {
+		now, _ := is.PinAt(p.Addr)
+		if e, ok := r.Endpoints.Get(p.Holder().Key()); ok && !now.Identity.Same(p.Identity) {
+			r.enqueueEndpoint(e)
+		}
+	}
+}
+
+// hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
+func (r *reconciler) hasPins(namespace, name string) bool {
+	return len(r.Blocks.By(reconcile.IndexBlocksByPod, namespace+"/"+name)) > 0
+}
+
+// isPinned reports whether the cached IPBlock pins the address in evidence to the pod name or virtual machine
+// that evidence names.
+func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
+	b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(evidence.Addr)))
+	if !ok || b.Err != nil {
+		return ok // An address in an invalid block counts as pinned.
+	}
+	p, ok := b.Block.PinAt(evidence.Addr)
+	return ok && p.Identity.Same(evidence.Holder.Identity())
+}
+
+// checkEndpoint is the task that removes the unpinned addresses from the endpoint of a pod.
+type checkEndpoint Pod
+
+func (p checkEndpoint) do(ctx context.Context, r *reconciler) (again bool, err error) {
+	if _, cached := r.Endpoints.Get(p.Namespace + "/" + p.Name); !cached {
+		return false, nil // The endpoint is gone, or its arrival will queue it again.
+	}
+	return r.collector.CleanUpEndpoint(ctx, p.Namespace, p.Name)
+}
 
 // CleanUpEndpoints cleans up the SpiderEndpoints that outlive their pods. It removes each address that is not
 // pinned to the endpoint's pod name or virtual machine. It deletes an endpoint that has no address left.
@@ -61,40 +112,6 @@ func (c *Collector) CleanUpEndpoints(ctx context.Context, pods []Pod) (waiting, 
 func (c *Collector) CleanUpEndpoint(ctx context.Context, namespace, pod string) (waits bool, err error) {
 	waiting, _, err := c.CleanUpEndpoints(ctx, []Pod{{namespace, pod}})
 	return len(waiting) > 0, err
-}
-
-// RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, if addresses of it are still
-// pinned to its pod name or virtual machine. Without the endpoint, no other node could take these addresses
-// over. Addresses without a pin are left out only if no agent may write the endpoint. An existing endpoint is not changed.
-// If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.CleanUpEndpoints] deletes it.
-// An endpoint that awaited its first pod stays deleted, because that is how a user gives its addresses up.
-func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
-	if cluster.AwaitsFirstPod(&deleted) {
-		return nil
-	}
-	pinned, err := c.newEndpointPinChecker().pinnedAddresses(ctx, &deleted)
-	if err != nil || len(pinned) == 0 {
-		return err
-	}
-	if len(pinned) < len(deleted.Addresses) {
-		isLeftToAgent, err := c.agentMayWriteEndpoint(ctx, &deleted)
-		if err != nil {
-			return err
-		}
-		if !isLeftToAgent {
-			deleted.Addresses = pinned
-		}
-	}
-	return c.createEndpointIfAbsent(ctx, deleted)
-}
-
-// createEndpointIfAbsent recreates a deleted endpoint, unless an endpoint of that name exists.
-func (c *Collector) createEndpointIfAbsent(ctx context.Context, deleted lease.Endpoint) error {
-	deleted.Version = ""
-	if _, err := c.Cluster.PutEndpoint(ctx, deleted); err != nil && !errors.Is(err, lease.ErrConflict) {
-		return fmt.Errorf("create endpoint %s/%s again: %w", deleted.Namespace, deleted.Pod, err)
-	}
-	return nil
 }
 
 // dropUnpinnedAddresses removes the unpinned addresses from an endpoint, and deletes the endpoint if no

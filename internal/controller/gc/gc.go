@@ -1,21 +1,29 @@
-// Package gc releases the addresses that no pod will use again: the addresses of StatefulSet pods above the
-// replica count, of deleted StatefulSets, and of deleted virtual machines. owner.go handles the pods of other
-// owners.
+// Package gc releases the addresses that no pod will use again. It watches the replica count of each StatefulSet, and
+// releases what lies above. This file has these steps from top to bottom:
 //
-// Scaling a StatefulSet down frees an address in these steps:
+//	reconciler.statefulSetChanged  spec.replicas is lowered, and the blocks with the StatefulSet's pins are looked at
+//	reconciler.enqueueBlock        the caches show a pin whose ordinal is not wanted, so its block is queued
+//	checkBlock.do                  calls the next two
+//	[Collector.RemoveUnneededPins] reads pod, StatefulSet and endpoint, marks the pin, reads again, and removes the
+//	                               pin (collector.go, lookup.go, [keep.Decide])
+//	[Collector.CleanUpEndpoints]   removes the address from the pod's endpoint (endpoint.go)
 //
-//	spec.replicas            of a StatefulSet is lowered, or the StatefulSet is deleted
-//	[identity.StatefulSetOrdinals].Wants  the ordinal of the pod is outside of the window, and the
-//	                         StatefulSet does not retain its addresses (retention.go)
-//	reconciler.enqueueBlock  the block of the pod's pin goes into the queue (gc.go)
-//	[Collector.RemoveUnneededPins]        reads pod, StatefulSet and endpoint, marks the pin, reads
-//	                         again, removes the pin (collector.go, lookup.go, [keep.Decide])
-//	[Collector.CleanUpEndpoints]     removes the address from the pod's endpoint (endpoint.go)
-//	the lessee's agent       sees the block without the pin, lets the address cool down
-//	                         and assigns it again, or yields it (package lease)
+// The lessee's agent then sees the block without the pin, lets the address cool down, and assigns it again or yields
+// it (package lease).
 //
 // The informer caches only select what to check. The decision to release an address depends on quorum reads
 // alone: an error, an empty list or a cache does not prove that the address is unused.
+//
+// Each other file has one further case:
+//
+//	set.go        a StatefulSet is deleted
+//	retention.go  a StatefulSet asks to retain its addresses
+//	owner.go      the owner of a pod is not a StatefulSet
+//	kubevirt.go   an address belongs to a virtual machine
+//	request.go    an endpoint still awaits its first pod
+//	restore.go    an endpoint is deleted although its addresses are in use
+//
+// backup.go and finalizer.go have small duties of their own for endpoints.
 package gc
 
 import (
@@ -53,22 +61,10 @@ const (
 	statusChangeBatchDelay = time.Second
 )
 
-// cleanupTask is an entry of the work queue. It names a block, the endpoint of a pod, a deleted endpoint that
-// may have to be restored, or a StatefulSet.
-type cleanupTask struct {
-	block string
-	// emptiedVersion is the resourceVersion at which the block became empty. It is set only if the block was
-	// queued for being empty.
-	emptiedVersion  string
-	namespace, pod  string
-	deletedEndpoint *holder.Endpoint
-	// statefulSet is the namespace/name of a StatefulSet with a policy for retaining addresses. The policy
-	// has to be copied to the SpiderEndpoints of its pods. If invalidPolicy is set, a warning has to be
-	// recorded instead.
-	statefulSet   string
-	invalidPolicy bool
-	// request is the namespace/name of an endpoint that awaits its first pod.
-	request string
+// task is an entry of the work queue. Each kind of task has its own delays, so the tasks for one name cannot share a
+// key: the queue would run them all after the shortest delay.
+type task interface {
+	do(context.Context, *reconciler) (again bool, err error)
 }
 
 // reconciler watches the informer caches, and queues the objects that the [Collector] has to check.
@@ -76,7 +72,7 @@ type reconciler struct {
 	reconcile.Term
 	identityRules identity.AddressKeepingRules
 	collector     Collector
-	queue         reconcile.Queue[cleanupTask]
+	queue         reconcile.Queue[task]
 	policies      policyMemory
 }
 
@@ -92,7 +88,7 @@ type Config struct {
 func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	c, owners := t.Cluster, conf.Identities
 	r := &reconciler{
-		Term: t, identityRules: owners, queue: reconcile.NewQueue[cleanupTask](ctx, "gc"),
+		Term: t, identityRules: owners, queue: reconcile.NewQueue[task](ctx, "gc"),
 		policies: policyMemory{policies: map[string]rememberedPolicy{}},
 	}
 	r.collector = Collector{
@@ -114,78 +110,26 @@ func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 			for _, e := range r.Endpoints.All() {
 				panics.Run(ctx, "gc", e, func() { r.rememberMissedOrphaning(e) })
 			}
-			return errors.Join(followErr, r.addEventHandlers())
+			return errors.Join(followErr,
+				r.Blocks.On(r.blockChanged, r.blockDeleted),
+				r.StatefulSets.On(r.statefulSetChanged, nil),
+				r.Endpoints.On(r.endpointChanged, r.endpointDeleted))
 		},
-		Work: r.queue.Workers(queueWorkerCount, t.Log, r.reconcile),
+		Work: r.queue.Workers(queueWorkerCount, t.Log, func(ctx context.Context, next task) (bool, error) { return next.do(ctx, r) }),
 	}
 }
 
-func (r *reconciler) addEventHandlers() error {
-	err := r.Blocks.On(
-		func(was, is *ipblock.Object) {
-			r.enqueueBlock(is, 0)
-			r.enqueueRetentionUpdatesForBlock(is)
-			if was != nil && was.UID == is.UID {
-				r.enqueueEndpointsOfRemovedPins(&was.Block, &is.Block)
-			}
-			if was == nil || was.ResourceVersion == is.ResourceVersion {
-				r.enqueueIfOwnerUnwatched(is, "")
-			}
-		},
-		func(was *ipblock.Object) {
-			for _, p := range was.Block.Pins {
-				r.queue.AddAfter(cleanupTask{namespace: p.Identity.Namespace, pod: p.Identity.Pod}, deletedBlockCheckDelay)
-			}
-		})
-	if err != nil {
-		return err
+// statefulSetChanged looks at the blocks with the pins of a StatefulSet. Its status changes when one of its pods
+// ends, so this also notices the end of a pod above the replica count. Many pods often end together, so status
+// changes are batched.
+func (r *reconciler) statefulSetChanged(was, is *reconcile.StatefulSet) {
+	r.enqueueRetentionPolicy(was, is)
+	r.enqueueRequestsOf(is)
+	var after time.Duration
+	if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
+		after = statusChangeBatchDelay
 	}
-	// The status of a StatefulSet changes when one of its pods ends, so this handler notices the end of a pod
-	// above the replica count. Many pods often end together, so status changes are batched.
-	err = r.StatefulSets.On(
-		func(was, is *reconcile.StatefulSet) {
-			r.enqueueRetentionPolicy(was, is)
-			r.enqueueRequestsOf(is)
-			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
-				r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, statusChangeBatchDelay)
-				return
-			}
-			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
-		}, nil)
-	if err != nil {
-		return err
-	}
-	return r.Endpoints.On(
-		func(_, is *holder.Endpoint) {
-			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, is, 0)
-			r.enqueueEndpoint(is)
-			r.enqueueRequest(is)
-			r.enqueueIfRetentionOutdated(is)
-			for _, b := range r.Blocks.By(reconcile.IndexBlocksByPod, is.Namespace+"/"+is.Name) {
-				r.enqueueIfOwnerUnwatched(b, is.Namespace+"/"+is.Name)
-			}
-		},
-		func(was *holder.Endpoint) {
-			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, was, 0)
-			if f := r.cachedFacts(identity.OfEndpoint(&was.Record, "")); was.Record.Sticky && f.IsWanted(was.Name) {
-				r.queue.Add(cleanupTask{deletedEndpoint: was}) // The next pod may start at any moment.
-			}
-			if was.Err == nil {
-				// The endpoint may have been deleted together with its pod. The delay lets the pod's deletion
-				// finish.
-				r.queue.AddAfter(cleanupTask{deletedEndpoint: was}, unneededAddressCheckDelay)
-			}
-		})
-}
-
-// shouldProcessQueuedBlock reports whether a queued IPBlock still has to be processed. cached is the block in
-// the cache, or nil. Processing an empty block deletes it. So an empty block is processed only if it was
-// queued for being empty and has not changed since.
-func shouldProcessQueuedBlock(i cleanupTask, cached *ipblock.Object) bool {
-	if cached != nil && cached.Empty() {
-		return i.emptiedVersion == cached.ResourceVersion
-	}
-	return i.emptiedVersion == ""
+	r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, after)
 }
 
 // enqueueBlocksOfObject calls enqueueBlock for each block that the index lists under the object's
@@ -201,10 +145,10 @@ func (r *reconciler) enqueueBlocksOfObject(index string, object metav1.Object, a
 func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	switch {
 	case b.Empty():
-		r.queue.AddAfter(cleanupTask{block: b.Name, emptiedVersion: b.ResourceVersion}, lease.EmptyFor)
+		r.queue.AddAfter(checkBlock{name: b.Name, emptiedVersion: b.ResourceVersion}, lease.EmptyFor)
 		return
 	case b.Err != nil:
-		r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay) // Reading the invalid block logs its error.
+		r.queue.AddAfter(checkBlock{name: b.Name}, unneededAddressCheckDelay) // Reading the invalid block logs its error.
 		return
 	}
 	for _, p := range b.Block.Pins {
@@ -213,34 +157,12 @@ func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 		switch {
 		case !p.Holder().OutlivesPod(): // Package pins removes such a pin.
 		case p.Releasing || unwanted:
-			r.queue.AddAfter(cleanupTask{block: b.Name}, after)
+			r.queue.AddAfter(checkBlock{name: b.Name}, after)
 			return
 		case !f.Lists(p):
-			r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay)
+			r.queue.AddAfter(checkBlock{name: b.Name}, unneededAddressCheckDelay)
 		}
 	}
-}
-
-// enqueueIfOwnerUnwatched queues an IPBlock if no informer watches the owner of one of its pins. Such owners
-// are virtual machines, and custom resources that list or count their pods. If name is not empty, only the
-// pins of that namespace/name count.
-//
-// These owners are looked up when a controller becomes the leader, and at each resync. They are also looked
-// up when an agent writes the pod's SpiderEndpoint, as it does after the pod has ended.
-func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
-	for _, p := range b.Block.Pins {
-		unwatched := p.Holder().IsObject() || r.ownerListsPods(p.Identity)
-		selected := name == "" || p.Identity.Namespace+"/"+p.Identity.Pod == name
-		if unwatched && selected {
-			r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay)
-		}
-	}
-}
-
-// pinMayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
-// informer caches show that the pin is still needed.
-func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
-	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || !keep.Decide(p, "", r.cachedFacts(p.Identity)).Lasts()
 }
 
 // cachedFacts returns what the informer caches know about a pod name or virtual machine. They contain no pods, and
@@ -259,92 +181,19 @@ func (r *reconciler) cachedFacts(id lease.Identity) (f keep.Facts) {
 	return f
 }
 
-// enqueueEndpoint queues a SpiderEndpoint that outlives its pod and may need a clean-up. That is so if the
-// endpoint lists no address, or lists an address that the cached blocks do not pin.
-func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
-	unpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
-	if !e.Record.Sticky {
-		return
-	}
-	if len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, unpinned) {
-		r.queue.AddAfter(cleanupTask{namespace: e.Namespace, pod: e.Name}, unneededAddressCheckDelay)
-	}
+// checkBlock is the task that removes the unneeded pins of an IPBlock, or the block if it is empty.
+type checkBlock struct {
+	name string
+	// emptiedVersion is the resourceVersion at which the block became empty. It is set only if the block was
+	// queued for being empty.
+	emptiedVersion string
 }
 
-// enqueueEndpointsOfRemovedPins queues the SpiderEndpoints that may list an address whose pin is gone. The worker that
-// removed the pin may not have learned of its success, or may have been another leader's.
-func (r *reconciler) enqueueEndpointsOfRemovedPins(was, is *lease.Block) {
-	for _, p := range was.Pins {
-		now, _ := is.PinAt(p.Addr)
-		if e, ok := r.Endpoints.Get(p.Holder().Key()); ok && !now.Identity.Same(p.Identity) {
-			r.enqueueEndpoint(e)
-		}
-	}
-}
-
-// hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
-func (r *reconciler) hasPins(namespace, name string) bool {
-	return len(r.Blocks.By(reconcile.IndexBlocksByPod, namespace+"/"+name)) > 0
-}
-
-// isPinned reports whether the cached IPBlock pins the address in evidence to the pod name or virtual machine
-// that evidence names.
-func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
-	b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(evidence.Addr)))
-	if !ok || b.Err != nil {
-		return ok // An address in an invalid block counts as pinned.
-	}
-	p, ok := b.Block.PinAt(evidence.Addr)
-	return ok && p.Identity.Same(evidence.Holder.Identity())
-}
-
-// restoreEndpoint recreates a deleted SpiderEndpoint if addresses are still pinned to its pod name or virtual
-// machine, and no newer endpoint is cached. The endpoint stays deleted if the pod is gone and its StatefulSet
-// will not recreate it. Deleting such an endpoint is how a user releases retained addresses by hand.
-func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoint) error {
-	name := deleted.Namespace + "/" + deleted.Name
-	if _, ok := r.Endpoints.Get(name); ok {
-		return nil
-	}
-	if !deleted.Record.Sticky {
-		return r.restoreRunningPodEndpoint(ctx, deleted.Record)
-	}
-	if !r.hasPins(deleted.Namespace, deleted.Name) || omitsPinnedAddress(r.Caches, &deleted.Record) {
-		return nil // The lessees write a missing endpoint from their journals.
-	}
-	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
-	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
-		if stays, err := isPodAlive(ctx, r.Cluster, &deleted.Record); err != nil || !stays {
-			return err
-		}
-	}
-	return r.collector.RecreateEndpoint(ctx, deleted.Record)
-}
-
-func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, err error) {
-	if i.deletedEndpoint != nil {
-		return false, r.restoreEndpoint(ctx, i.deletedEndpoint)
-	}
-	if i.request != "" {
-		return r.followRequest(ctx, i.request)
-	}
-	if i.invalidPolicy {
-		r.warnOfInvalidRetentionPolicy(i.statefulSet)
+func (b checkBlock) do(ctx context.Context, r *reconciler) (again bool, err error) {
+	if cached, _ := r.Blocks.Get(b.name); !b.isDue(cached) {
 		return false, nil
 	}
-	if i.statefulSet != "" {
-		return r.copyRetentionPolicyToEndpoints(ctx, i.statefulSet)
-	}
-	if i.block == "" {
-		if _, cached := r.Endpoints.Get(i.namespace + "/" + i.pod); !cached {
-			return false, nil // The endpoint is gone, or its arrival will queue it again.
-		}
-		return r.collector.CleanUpEndpoint(ctx, i.namespace, i.pod)
-	}
-	if cached, _ := r.Blocks.Get(i.block); !shouldProcessQueuedBlock(i, cached) {
-		return false, nil
-	}
-	done, err := r.collector.RemoveUnneededPins(ctx, i.block, r.pinMayBeUnneeded)
+	done, err := r.collector.RemoveUnneededPins(ctx, b.name, r.pinMayBeUnneeded)
 	r.Metrics.CountReleasedPins(len(done.Removed))
 	var pods []Pod
 	for _, p := range done.Removed {
@@ -357,13 +206,62 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 	// One call handles all pods, because their endpoints refer to the same blocks.
 	waiting, failed, unread := r.collector.CleanUpEndpoints(ctx, pods)
 	for _, p := range slices.Concat(waiting, failed) {
-		r.queue.AddAfter(cleanupTask{namespace: p.Namespace, pod: p.Name}, reconcile.InitialRetryDelay)
+		r.queue.AddAfter(checkEndpoint(p), reconcile.InitialRetryDelay)
 	}
 	if unread != nil {
-		r.Log.Debug("some endpoints are left for another time", "block", i.block, "err", unread)
+		r.Log.Debug("some endpoints are left for another time", "block", b.name, "err", unread)
 	}
 	if done.Deleted {
-		r.Log.Debug("deleted an empty block", "block", i.block)
+		r.Log.Debug("deleted an empty block", "block", b.name)
 	}
 	return len(done.Waiting) > 0, err
+}
+
+// isDue reports whether the block still has to be checked. cached may be nil. The check deletes an empty block. So an
+// empty block is checked only if it was queued for being empty and has not changed since.
+func (b checkBlock) isDue(cached *ipblock.Object) bool {
+	if cached != nil && cached.Empty() {
+		return b.emptiedVersion == cached.ResourceVersion
+	}
+	return b.emptiedVersion == ""
+}
+
+// pinMayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
+// informer caches show that the pin is still needed.
+func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
+	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || !keep.Decide(p, "", r.cachedFacts(p.Identity)).Lasts()
+}
+
+// The caches fill in any order, so a change of a block or an endpoint leads to the same look at the pins.
+
+func (r *reconciler) blockChanged(was, is *ipblock.Object) {
+	r.enqueueBlock(is, 0)
+	r.enqueueRetentionUpdatesForBlock(is)
+	if was != nil && was.UID == is.UID {
+		r.enqueueEndpointsOfRemovedPins(&was.Block, &is.Block)
+	}
+	if was == nil || was.ResourceVersion == is.ResourceVersion {
+		r.enqueueIfOwnerUnwatched(is, "")
+	}
+}
+
+func (r *reconciler) blockDeleted(was *ipblock.Object) {
+	for _, p := range was.Block.Pins {
+		r.queue.AddAfter(checkEndpoint{p.Identity.Namespace, p.Identity.Pod}, deletedBlockCheckDelay)
+	}
+}
+
+func (r *reconciler) endpointChanged(_, is *holder.Endpoint) {
+	r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, is, 0)
+	r.enqueueEndpoint(is)
+	r.enqueueRequest(is)
+	r.enqueueIfRetentionOutdated(is)
+	for _, b := range r.Blocks.By(reconcile.IndexBlocksByPod, is.Namespace+"/"+is.Name) {
+		r.enqueueIfOwnerUnwatched(b, is.Namespace+"/"+is.Name)
+	}
+}
+
+func (r *reconciler) endpointDeleted(was *holder.Endpoint) {
+	r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, was, 0)
+	r.enqueueRestore(was)
 }

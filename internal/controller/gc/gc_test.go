@@ -18,10 +18,10 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: "b", ResourceVersion: version}, Block: lease.Block{Leases: leases},
 		}
 	}
-	pins, emptied := cleanupTask{block: "b"}, cleanupTask{block: "b", emptiedVersion: "7"}
+	pins, emptied := checkBlock{name: "b"}, checkBlock{name: "b", emptiedVersion: "7"}
 	for _, c := range []struct {
 		claim  string
-		item   cleanupTask
+		item   checkBlock
 		cached *ipblock.Object
 		want   bool
 	}{
@@ -33,7 +33,7 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 		{"something is to be collected in it", pins, block("8", lease.Lease{}), true},
 		{"the cache does not have it yet", pins, nil, true},
 	} {
-		if got := shouldProcessQueuedBlock(c.item, c.cached); got != c.want {
+		if got := c.item.isDue(c.cached); got != c.want {
 			t.Errorf("%s: its item is due: %t, want %t", c.claim, got, c.want)
 		}
 	}

@@ -6,12 +6,11 @@ import (
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/keep"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -80,31 +79,18 @@ func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	return counts
 }
 
-// restoreRunningPodEndpoint recreates the SpiderEndpoint of a running pod after a user has deleted it. It
-// handles the pods whose addresses end with the pod. Pools need the endpoint to count their used addresses,
-// and so do the checks that protect pools in use.
-func (r *reconciler) restoreRunningPodEndpoint(ctx context.Context, deleted lease.Endpoint) error {
-	pod, err := r.Cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err):
-		return nil
-	case err != nil:
-		return fmt.Errorf("read pod %s/%s: %w", deleted.Namespace, deleted.Pod, err)
-	case string(pod.UID) != deleted.PodUID || pod.Spec.NodeName != deleted.Node || !cluster.WouldRecreateSandbox(pod):
-		return nil
+// enqueueIfOwnerUnwatched queues an IPBlock if no informer watches the owner of one of its pins. Such owners
+// are virtual machines, and custom resources that list or count their pods. If name is not empty, only the
+// pins of that namespace/name count.
+//
+// These owners are looked up when a controller becomes the leader, and at each resync. They are also looked
+// up when an agent writes the pod's SpiderEndpoint, as it does after the pod has ended.
+func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
+	for _, p := range b.Block.Pins {
+		unwatched := p.Holder().IsObject() || r.ownerListsPods(p.Identity)
+		selected := name == "" || p.Identity.Namespace+"/"+p.Identity.Pod == name
+		if unwatched && selected {
+			r.queue.AddAfter(checkBlock{name: b.Name}, unneededAddressCheckDelay)
+		}
 	}
-	return r.collector.createEndpointIfAbsent(ctx, deleted)
-}
-
-// isPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod
-// would write the endpoint again.
-func isPodAlive(ctx context.Context, c *cluster.Client, e *lease.Endpoint) (bool, error) {
-	pod, err := c.Kube().Pods(e.Namespace).Get(ctx, e.Pod, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("read pod %s/%s: %w", e.Namespace, e.Pod, err)
-	}
-	return pod.DeletionTimestamp == nil, nil
 }

@@ -26,14 +26,16 @@ func (r *reconciler) enqueueRequestsOf(set *reconcile.StatefulSet) {
 
 func (r *reconciler) enqueueRequest(e *holder.Endpoint) {
 	if cluster.AwaitsFirstPod(&e.Record) {
-		r.queue.Add(cleanupTask{request: e.Namespace + "/" + e.Name})
+		r.queue.Add(followRequest(e.Namespace + "/" + e.Name))
 	}
 }
 
-// followRequest notes the stage of a request, or deletes its endpoint if the request has ended. The pins then go as after a
-// user's deletion. again is set while only a pod keeps the request.
-func (r *reconciler) followRequest(ctx context.Context, key string) (again bool, err error) {
-	e, ok := r.Endpoints.Get(key)
+// followRequest is the task that notes the stage of the request with this namespace/name, or deletes its endpoint if the
+// request has ended. The pins then go as after a user's deletion. It is repeated while only a pod keeps the request.
+type followRequest string
+
+func (key followRequest) do(ctx context.Context, r *reconciler) (again bool, err error) {
+	e, ok := r.Endpoints.Get(string(key))
 	if !ok || !cluster.AwaitsFirstPod(&e.Record) {
 		return false, nil
 	}

@@ -90,10 +90,10 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *reconcile.StatefulSet) {
 	}
 	key := is.Namespace + "/" + is.Name
 	if len(r.pendingRetentionUpdates(key)) > 0 {
-		r.queue.Add(cleanupTask{statefulSet: key})
+		r.queue.Add(copyRetentionPolicy(key))
 	}
 	if hasChanged && r.retentionPolicyFault(is) != "" {
-		r.queue.Add(cleanupTask{statefulSet: key, invalidPolicy: true})
+		r.queue.Add(warnOfRetentionPolicy(key))
 	}
 }
 
@@ -106,7 +106,7 @@ func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
 	}
 	key := e.Namespace + "/" + name
 	if c := planRetentionAnnotationUpdate(e, ordinal, r.cachedStatefulSet(key)); c.current != c.next {
-		r.queue.Add(cleanupTask{statefulSet: key})
+		r.queue.Add(copyRetentionPolicy(key))
 	}
 }
 
@@ -121,16 +121,13 @@ func (r *reconciler) enqueueRetentionUpdatesForBlock(b *ipblock.Object) {
 	}
 }
 
-// rememberDeletion keeps the retention policy of a deleted StatefulSet, and queues the update of its endpoints.
-func (r *reconciler) rememberDeletion(key string, policy identity.StatefulSetRetention) {
-	r.policies.put(key, rememberedPolicy{policy, time.Now()})
-	r.queue.Add(cleanupTask{statefulSet: key})
-}
+// copyRetentionPolicy is the task that copies the retention policy of the StatefulSet with this namespace/name to the
+// SpiderEndpoints of its pods. If the StatefulSet is deleted, it then forgets the policy: one that retains addresses
+// after [policyMemoryPeriod], and any other when no pin is left. It is repeated until then.
+type copyRetentionPolicy string
 
-// copyRetentionPolicyToEndpoints copies a StatefulSet's address retention policy to the SpiderEndpoints of
-// its pods. If the StatefulSet is deleted, it then forgets the policy: one that retains addresses after
-// [policyMemoryPeriod], and any other when no pin is left. again asks for another call until then.
-func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key string) (again bool, err error) {
+func (t copyRetentionPolicy) do(ctx context.Context, r *reconciler) (again bool, err error) {
+	key := string(t)
 	var errs []error
 	for _, c := range r.pendingRetentionUpdates(key) {
 		errs = append(errs, r.annotateEndpoint(ctx, c.endpoint, c.next.Patch()))
@@ -142,7 +139,7 @@ func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key str
 	switch left := policyMemoryPeriod - time.Since(was.deletedAt); {
 	case was.deletedAt.IsZero():
 	case was.retains() && left > 0:
-		r.queue.AddAfter(cleanupTask{statefulSet: key}, left)
+		r.queue.AddAfter(copyRetentionPolicy(key), left)
 	case !was.retains() && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0:
 		return true, nil
 	default:
@@ -168,17 +165,14 @@ func (r *reconciler) retentionPolicyFault(set *reconcile.StatefulSet) string {
 	return set.PolicyFault
 }
 
-// warnOfInvalidRetentionPolicy records a warning event about a StatefulSet's invalid retention policy. The
-// pods of the StatefulSet start regardless.
-func (r *reconciler) warnOfInvalidRetentionPolicy(key string) {
-	set, ok := r.StatefulSets.Get(key)
-	if !ok {
-		return
+// warnOfRetentionPolicy is the task that records a warning event about the invalid retention policy of the StatefulSet
+// with this namespace/name. The pods of the StatefulSet start regardless.
+type warnOfRetentionPolicy string
+
+func (key warnOfRetentionPolicy) do(_ context.Context, r *reconciler) (again bool, err error) {
+	if set, ok := r.StatefulSets.Get(string(key)); ok && r.retentionPolicyFault(set) != "" {
+		about := &corev1.ObjectReference{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: set.Namespace, Name: set.Name, UID: set.UID}
+		r.Events.Eventf(about, corev1.EventTypeWarning, "AddressRetention", "annotation %s: %s", identity.RetentionAnnotation, r.retentionPolicyFault(set))
 	}
-	fault := r.retentionPolicyFault(set)
-	if fault == "" {
-		return
-	}
-	about := &corev1.ObjectReference{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: set.Namespace, Name: set.Name, UID: set.UID}
-	r.Events.Eventf(about, corev1.EventTypeWarning, "AddressRetention", "annotation %s: %s", identity.RetentionAnnotation, fault)
+	return false, nil
 }

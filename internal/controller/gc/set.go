@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -104,4 +105,26 @@ func (r *reconciler) cachedStatefulSet(key string) keep.StatefulSet {
 	}
 	was, _ := r.policies.get(key)
 	return keep.StatefulSet{Retention: was.StatefulSetRetention}
+}
+
+// rememberDeletion keeps the retention policy of a deleted StatefulSet, and queues the update of its endpoints.
+func (r *reconciler) rememberDeletion(key string, policy identity.StatefulSetRetention) {
+	r.policies.put(key, rememberedPolicy{policy, time.Now()})
+	r.queue.Add(copyRetentionPolicy(key))
+}
+
+// rememberMissedOrphaning notices if the StatefulSet of an endpoint was deleted with --cascade=orphan while no
+// controller ran. The agent of a running pod has recorded that in the pod's SpiderEndpoint. The record then also
+// counts for the StatefulSet's other pods, which may have been absent, or on a node without an agent.
+func (r *reconciler) rememberMissedOrphaning(e *holder.Endpoint) {
+	name, _, ok := identity.SplitStatefulSetPodName(e.Name)
+	recordedByAgent := e.Record.RetainedAfter == identity.AfterOrphaning && identity.RetentionAnnotationsOf(e).After == ""
+	if !ok || !recordedByAgent {
+		return
+	}
+	key := e.Namespace + "/" + name
+	_, exists := r.StatefulSets.Get(key)
+	if _, isRemembered := r.policies.get(key); !exists && !isRemembered {
+		r.rememberDeletion(key, identity.StatefulSetRetention{RetentionPolicy: identity.RetentionPolicy{WhenOrphaned: true}})
+	}
 }
