@@ -7,6 +7,7 @@
 //	pins         maintains the pins of single pods
 //	ipamclaims   pins the addresses that IPAMClaims list
 //	poolstatus   maintains the status of pools, and applies defaults that the webhook could not
+//	numbering    gives nodes the numbers that select their parts of pools
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
 //	netpolicy    warns about NetworkPolicies that select pods with an underlay interface

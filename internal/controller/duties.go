@@ -11,8 +11,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/numbering"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/placement"
+	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/controller/refusals"
@@ -21,7 +23,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 )
 
-// listedDuty is a line in the list of duties. The duty logs its name under the key "duty".
+// listedDuty is a line in the list of duties. The duty logs its name under the key "duty", and
+// related duties may share one.
 type listedDuty struct {
 	name string
 	isOn bool
@@ -40,6 +43,7 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 		{"fence", always, fence.Config{HoldDown: conf.HoldDown.Duration}.Duty},
 		{"pins", always, pins.Config{CheckPeriod: c.pinCheckPeriod}.Duty},
 		{"pools", always, c.poolSettings().Duty},
+		{"pools", always, poolstatus.DefaultReservations},
 		{"nodes", always, c.untaintReadyNodes},
 		{"readiness", always, readiness.Config{Namespace: c.Namespace, Registry: c.Metrics}.Duty},
 		{"networks", always, multus.Config{TrustedNamespaces: conf.PluginNamespaces}.Duty},
@@ -50,6 +54,7 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 		{"backups", always, gc.CopyAddressesForBackups},
 		{"erased", always, gc.RestoreErasedStatuses},
 		{"ipamclaims", always, claims.Duty},
+		{"pools", always, numbering.Duty},
 		{"policies", always, c.networkPolicySettings().Duty},
 		{"subnets", conf.Subnets.EnableSubnets, subnets.Config{Rules: c.admissionRules()}.Duty},
 		{"autopools", conf.Subnets.MakesPools(), autopools.Config{Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6}.Duty},

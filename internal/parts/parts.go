@@ -5,12 +5,14 @@ package parts
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
@@ -97,4 +99,17 @@ func (p Pool) SharedNumbers(nodes []*corev1.Node) map[int][]string {
 		}
 	}
 	return names
+}
+
+// MaxListed limits how many nodes, pools or numbers a message about parts lists.
+const MaxListed = 5
+
+// DescribeSharedNumbers returns the message about a result of [Pool.SharedNumbers].
+func DescribeSharedNumbers(nodesByNumber map[int][]string) string {
+	var shared []string
+	for _, number := range slices.Sorted(maps.Keys(nodesByNumber)) {
+		shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.JoinFirstNames(nodesByNumber[number], MaxListed)))
+	}
+	return fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s",
+		v2beta1.LabelNodeNumber, holder.JoinFirstNames(shared, MaxListed))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/parts"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -83,6 +84,23 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
+// setPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
+// of such a pool that its number label selects. The condition is true if two nodes have the same number.
+// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
+// part.
+func setPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
+	c := metav1.Condition{
+		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
+		Reason: "NumbersDiffer", Message: "each node has a part of its own",
+	}
+	if parsed, ok := parts.Parse(pool); ok {
+		if shared := parsed.SharedNumbers(nodes); len(shared) > 0 {
+			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", parts.DescribeSharedNumbers(shared)
+		}
+	}
+	setCondition(pool, metav1.ConditionFalse, c)
+}
+
 // isNodeResponsive reports whether the node's kubelet responds. A deleted Node counts as responsive, because
 // its leases end soon without help from a user.
 func (r *reconciler) isNodeResponsive(name string) bool {
@@ -91,17 +109,14 @@ func (r *reconciler) isNodeResponsive(name string) bool {
 }
 
 // nodeChanged handles a change of a Node. When a kubelet stops or resumes responding, it queues the pools
-// whose addresses are all leased or pinned. A change of labels also queues the pools with spec.perNode, and
-// the numbering of nodes. The node's number selects its part of such a pool, and may now be missing or equal
+// whose addresses are all leased or pinned. A change of labels also queues the pools with spec.perNode.
+// The node's number selects its part of such a pool, and may now be missing or equal
 // to another node's number.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	if was == nil {
 		r.countNodes()
 	}
 	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
-	if relabeled {
-		r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
-	}
 	if !relabeled && cluster.NodeReadyStatus(was) == cluster.NodeReadyStatus(is) {
 		return
 	}

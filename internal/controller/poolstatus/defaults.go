@@ -109,16 +109,10 @@ func (c *Defaulter[T]) forgetDeletedObject(name string) {
 	delete(c.attemptsToSkip, name)
 }
 
-// reservedIPChanged queues a SpiderReservedIP for defaulting, and the pools whose addresses it concerns.
+// reservedIPChanged queues the pools whose addresses a SpiderReservedIP concerns.
 func (r *reconciler) reservedIPChanged(was, is *v2beta1.SpiderReservedIP) {
 	r.enqueuePoolsOfReservation(was)
 	r.enqueuePoolsOfReservation(is)
-	r.reservedQueue.Add(is.Name)
-}
-
-func (r *reconciler) reservedIPDeleted(was *v2beta1.SpiderReservedIP) {
-	r.reservedDefaults.forgetDeletedObject(was.Name)
-	r.enqueuePoolsOfReservation(was)
 }
 
 func (r *reconciler) enqueuePoolsOfReservation(reserved *v2beta1.SpiderReservedIP) {
@@ -127,9 +121,21 @@ func (r *reconciler) enqueuePoolsOfReservation(reserved *v2beta1.SpiderReservedI
 	}
 }
 
-func (r *reconciler) applyReservedIPDefaults(ctx context.Context, name string) (again bool, err error) {
-	if reserved, ok := r.ReservedIPs.Get(name); ok {
-		_, err = r.reservedDefaults.Apply(ctx, reserved)
+// DefaultReservations is the duty that applies the defaults that SpiderReservedIPs lack.
+func DefaultReservations(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	queue := reconcile.NewQueue[string](ctx, "reservations")
+	defaults := NewDefaulter(t.Cluster.Kinds().ReservedIPs(), admission.ReservedIPDefaultsPatch)
+	return reconcile.Duty{
+		Begin: func() error {
+			return t.ReservedIPs.On(
+				func(_, is *v2beta1.SpiderReservedIP) { queue.Add(is.Name) },
+				func(was *v2beta1.SpiderReservedIP) { defaults.forgetDeletedObject(was.Name) })
+		},
+		Work: queue.Workers(1, t.Log, func(ctx context.Context, name string) (again bool, err error) {
+			if reserved, ok := t.ReservedIPs.Get(name); ok {
+				_, err = defaults.Apply(ctx, reserved)
+			}
+			return false, err
+		}),
 	}
-	return false, err
 }

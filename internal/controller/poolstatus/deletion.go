@@ -69,7 +69,7 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 	}
 	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isPoolInUse(pool) {
 		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
-			r.lastingEvents.Set(topic, reconcile.Warning(*poolReference(pool), "DeletionWaits", fmt.Sprintf(
+			r.lastingEvents.Set(topic, reconcile.Warning(*reconcile.PoolReference(pool), "DeletionWaits", fmt.Sprintf(
 				"the pool is deleted, and stays while its addresses are in use or retained (kubectl holdfast show pool/%[1]s). New pods get none, "+
 					"also if the pool is applied again. To move kept addresses to another pool: kubectl holdfast renumber pool/%[1]s --pool OTHER. To take the deletion back: kubectl annotate spiderippool %[1]s %[2]s=true. "+
 					"To complete it at once, annotate the pool with %[3]s=true", pool.Name, admission.AnnotationKeepPool, admission.AnnotationDeleteInUse)))
@@ -79,7 +79,7 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 	}
 	stays, err = FinishOrCancelPoolDeletion(ctx, r.Cluster.Kinds(), pool, r.Log)
 	if stays && err != nil {
-		r.lastingEvents.Set(topic, reconcile.Warning(*poolReference(pool), "PoolNotKept", err.Error()))
+		r.lastingEvents.Set(topic, reconcile.Warning(*reconcile.PoolReference(pool), "PoolNotKept", err.Error()))
 		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 		return true, nil
 	}
@@ -132,7 +132,7 @@ func (r *reconciler) recreatePoolIfKept(ctx context.Context, name string) error 
 	_, err := r.Cluster.Kinds().IPPools().Create(ctx, copyOfDeletedPool(deleted), metav1.CreateOptions{})
 	switch {
 	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err):
-		r.Events.Eventf(poolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
+		r.Events.Eventf(reconcile.PoolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
 	case err != nil && !apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create pool %s again: %w", name, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 )
 
 // waitingPodCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
@@ -86,11 +87,7 @@ func (r *reconciler) recordExhaustionEvent(was, is *v2beta1.SpiderIPPool) {
 	if before {
 		kind = corev1.EventTypeNormal
 	}
-	r.Events.Event(poolReference(is), kind, c.Reason, c.Message)
-}
-
-func poolReference(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
-	return &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
+	r.Events.Event(reconcile.PoolReference(is), kind, c.Reason, c.Message)
 }
 
 // updateWaitingPodCounts counts the pods that wait for addresses, and queues the pools whose count has changed.

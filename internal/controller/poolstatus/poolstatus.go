@@ -3,8 +3,8 @@
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
 // left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have
 // (survey.go), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
-// (defaults.go), tells the routed network's pools from those of LANs (links.go), and gives nodes their numbers for pools
-// with spec.perNode (numbers.go). pace.go decides which changes are written at once, and which are gathered.
+// (defaults.go), and tells the routed network's pools from those of LANs (links.go).
+// pace.go decides which changes are written at once, and which are gathered.
 //
 // An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
 // for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
@@ -75,10 +75,7 @@ type reconciler struct {
 	lanPoolsOf    func(*reconcile.Network) []string
 	lastingEvents *reconcile.LastingEvents
 
-	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
-	reservedQueue    reconcile.Queue[string]
-	poolDefaults     *Defaulter[*v2beta1.SpiderIPPool]
-	reservedDefaults *Defaulter[*v2beta1.SpiderReservedIP]
+	poolDefaults *Defaulter[*v2beta1.SpiderIPPool]
 
 	// warnConditionsDropped logs one warning if the API server drops the conditions of a pool, which happens
 	// when Spiderpool's CRD is installed.
@@ -86,11 +83,6 @@ type reconciler struct {
 
 	// nodeCount is the number of cached Nodes. The informer's cache can only be counted by copying it.
 	nodeCount atomic.Int64
-	// nodeNumberingQueue triggers labelNodesWithNumbers. The queue has a single key, which is added when a
-	// node may need the number label that selects its part of a pool with spec.perNode.
-	nodeNumberingQueue reconcile.Queue[struct{}]
-	// lastSeenNumbers has the last known number of each node, by name. Only labelNodesWithNumbers uses it.
-	lastSeenNumbers map[string]int
 
 	mu sync.Mutex
 	// lastStatusWrite is when the status of each pool was last written.
@@ -105,8 +97,6 @@ type reconciler struct {
 	dueSurveys map[string]dueSurvey
 	// waitingPods is the number of pods that wait for an address, by pool.
 	waitingPods map[string]int64
-	// lastNodeNumbering is when labelNodesWithNumbers last began.
-	lastNodeNumbering time.Time
 	// poolsToRecreate holds the pools that are gone although their deletion was canceled, by name.
 	poolsToRecreate map[string]*v2beta1.SpiderIPPool
 }
@@ -129,15 +119,10 @@ type Settings struct {
 
 // Duty maintains the status of pools, and exports their usage as metrics.
 func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
-	kinds := t.Cluster.Kinds()
 	r := &reconciler{
 		Term: t, settings: s, queue: reconcile.NewQueue[string](ctx, "pools"),
 
 		lastingEvents: reconcile.NewLastingEvents(t.Events),
-
-		nodeNumberingQueue: reconcile.NewQueue[struct{}](ctx, "numbers"),
-		reservedQueue:      reconcile.NewQueue[string](ctx, "reservations"),
-		reservedDefaults:   NewDefaulter(kinds.ReservedIPs(), admission.ReservedIPDefaultsPatch),
 
 		lastStatusWrite: make(map[string]time.Time),
 		writePacers:     make(map[string]writePacer),
@@ -145,31 +130,26 @@ func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		conflicts:       make(map[string]cachedConflictMessage),
 		specSeenAt:      make(map[string]time.Time),
 		dueSurveys:      make(map[string]dueSurvey),
-		lastSeenNumbers: make(map[string]int),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
-	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
+	r.poolDefaults = NewDefaulter(t.Cluster.Kinds().IPPools(), r.missingDefaults)
 	if s.Selection.RoutedNetwork != "" {
 		r.lanPoolsOf = reconcile.Digest(t.Networks, poolsNamedForLAN)
 	}
 	return reconcile.Duty{
 		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.Coordinators},
 		Begin: r.addEventHandlers,
-		Work: slices.Concat(
-			r.queue.Workers(concurrentPools, t.Log, r.reconcile),
-			r.reservedQueue.Workers(1, t.Log, r.applyReservedIPDefaults),
-			r.nodeNumberingQueue.Workers(1, t.Log, r.labelNodesWithNumbers),
-			[]reconcile.Loop{reconcile.Every(waitingPodCountInterval, "count waiting pods", r.updateWaitingPodCounts)}),
+		Work: append(r.queue.Workers(concurrentPools, t.Log, r.reconcile),
+			reconcile.Every(waitingPodCountInterval, "count waiting pods", r.updateWaitingPodCounts)),
 	}
 }
 
-// addEventHandlers queues every pool and the numbering of nodes, and from then on what a change concerns.
+// addEventHandlers queues every pool, and from then on what a change concerns.
 func (r *reconciler) addEventHandlers() error {
-	r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
 	err := errors.Join(
 		r.Pools.On(r.poolChanged, r.poolDeleted),
 		r.Subnets.On(r.spiderSubnetChanged, r.enqueuePoolsOfSpiderSubnet),
-		r.ReservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted),
+		r.ReservedIPs.On(r.reservedIPChanged, r.enqueuePoolsOfReservation),
 		r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }),
 		r.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
 		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }),
@@ -287,9 +267,6 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 			return false, err
 		}
 	}
-	if pool.Spec.PerNode != nil {
-		r.enqueueNodeNumbering()
-	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
 	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); errors.Is(surveyErr, survey.ErrBusy) {
 		r.Surveyor.WhenReady(func() { r.queue.Add(name) })
@@ -382,7 +359,7 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	r.setScarceCondition(pool, addrs, invalid)
 	r.setCountsAndExhaustedCondition(pool, addrs, users, invalid)
 	if pool.Spec.PerNode != nil {
-		SetPartsSharedCondition(pool, r.Nodes.All())
+		setPartsSharedCondition(pool, r.Nodes.All())
 	}
 	r.setConflictingCondition(pool, invalid)
 	r.setReachableCondition(pool, addrs, invalid)

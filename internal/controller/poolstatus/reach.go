@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/host"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -112,5 +113,5 @@ func (r *reconciler) recordUnreachableEvent(was, is *v2beta1.SpiderIPPool) {
 	if before != nil && before.Reason == now.Reason {
 		return
 	}
-	r.Events.Event(poolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
+	r.Events.Event(reconcile.PoolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
 }

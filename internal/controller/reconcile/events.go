@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // lastingEventInterval is how often the event about a lasting problem is repeated. By default, the API server
@@ -64,4 +66,9 @@ func (l *LastingEvents) Topics() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Keys(l.recordedAt))
+}
+
+// PoolReference returns the subject of an event about a pool.
+func PoolReference(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
+	return &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
 }

@@ -1,12 +1,10 @@
-package poolstatus
+package numbering
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -15,12 +13,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/parts"
 )
 
-const (
-	// partsTopic groups the lasting events about nodes that have no part or share a part.
-	partsTopic = "parts"
-	// maxListedInPartMessages limits how many nodes, pools or numbers a message about parts lists.
-	maxListedInPartMessages = 5
-)
+// partsTopic groups the lasting events about nodes that have no part or share a part.
+const partsTopic = "parts"
 
 // missingPartEvents returns an event for each node that lacks a part of a pool, and for each such pool.
 func missingPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
@@ -35,14 +29,14 @@ func missingPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 		}
 		if len(pools) > 0 {
 			events = append(events, reconcile.Warning(*kube.NodeReference(node.Name, string(node.UID)), "NoPart", fmt.Sprintf(
-				"the node has no part of pool %s: %s. %s", holder.JoinFirstNames(pools, maxListedInPartMessages), reasons[0], adviseOnMissingPart(plan, node))))
+				"the node has no part of pool %s: %s. %s", holder.JoinFirstNames(pools, parts.MaxListed), reasons[0], adviseOnMissingPart(plan, node))))
 		}
 	}
 	for _, pool := range plan.pools {
 		if nodes := nodesByPool[pool.Name]; len(nodes) > 0 {
-			events = append(events, reconcile.Warning(*poolReference(pool.SpiderIPPool), "NoPart", fmt.Sprintf(
+			events = append(events, reconcile.Warning(*reconcile.PoolReference(pool.SpiderIPPool), "NoPart", fmt.Sprintf(
 				"the pool has no part for node %s, so pods there get no address of it: the Node's event says what to do",
-				holder.JoinFirstNames(nodes, maxListedInPartMessages))))
+				holder.JoinFirstNames(nodes, parts.MaxListed))))
 		}
 	}
 	return events
@@ -67,12 +61,12 @@ func sharedPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 	for _, pool := range slices.Backward(plan.pools) {
 		shared := pool.SharedNumbers(plan.nodes)
 		if len(shared) > 0 {
-			events = append(events, reconcile.Warning(*poolReference(pool.SpiderIPPool), "PartShared", describeSharedNumbers(shared)))
+			events = append(events, reconcile.Warning(*reconcile.PoolReference(pool.SpiderIPPool), "PartShared", parts.DescribeSharedNumbers(shared)))
 		}
 		for number, names := range shared {
 			for _, name := range names {
 				messageByNode[name] = fmt.Sprintf("the nodes %s have number %d, and share a part of pool %s: give each its own number in the label %s",
-					holder.JoinFirstNames(names, maxListedInPartMessages), number, pool.Name, v2beta1.LabelNodeNumber)
+					holder.JoinFirstNames(names, parts.MaxListed), number, pool.Name, v2beta1.LabelNodeNumber)
 			}
 		}
 	}
@@ -82,30 +76,4 @@ func sharedPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 		}
 	}
 	return events
-}
-
-func describeSharedNumbers(nodesByNumber map[int][]string) string {
-	var shared []string
-	for _, number := range slices.Sorted(maps.Keys(nodesByNumber)) {
-		shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.JoinFirstNames(nodesByNumber[number], maxListedInPartMessages)))
-	}
-	return fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s",
-		v2beta1.LabelNodeNumber, holder.JoinFirstNames(shared, maxListedInPartMessages))
-}
-
-// SetPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
-// of such a pool that its number label selects. The condition is true if two nodes have the same number.
-// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
-// part.
-func SetPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
-	c := metav1.Condition{
-		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
-		Reason: "NumbersDiffer", Message: "each node has a part of its own",
-	}
-	if parsed, ok := parts.Parse(pool); ok {
-		if shared := parsed.SharedNumbers(nodes); len(shared) > 0 {
-			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", describeSharedNumbers(shared)
-		}
-	}
-	setCondition(pool, metav1.ConditionFalse, c)
 }

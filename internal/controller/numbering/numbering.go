@@ -1,13 +1,18 @@
-package poolstatus
+// Package numbering gives each node the number that selects its part of the pools with spec.perNode. use.go finds
+// which parts the nodes use, plan.go decides the numbers, problems.go explains why a node has no part of its own, and
+// this file writes the labels.
+package numbering
 
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,19 +21,73 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/parts"
 )
 
-// minNodeNumberingInterval limits how often changes of pools make the controller look at all nodes' numbers.
-const minNodeNumberingInterval = time.Second
+const (
+	// batchDelay is how long changes are collected.
+	batchDelay = 50 * time.Millisecond
+	// minInterval limits how often changes in pools make the controller look at all nodes' numbers.
+	minInterval = time.Second
+)
 
-// enqueueNodeNumbering queues labelNodesWithNumbers, with a delay that respects minNodeNumberingInterval.
-func (r *reconciler) enqueueNodeNumbering() {
-	r.mu.Lock()
-	remaining := minNodeNumberingInterval - time.Since(r.lastNodeNumbering)
-	r.mu.Unlock()
-	r.nodeNumberingQueue.AddAfter(struct{}{}, remaining)
+// reconciler numbers all nodes at once, so its queue has a single key.
+type reconciler struct {
+	reconcile.Term
+	queue         reconcile.Queue[struct{}]
+	lastingEvents *reconcile.LastingEvents
+	// lastRun is when the worker last began.
+	lastRun atomic.Pointer[time.Time]
+	// lastSeenNumbers has the last known number of each node, by name. Only the worker uses it.
+	lastSeenNumbers map[string]int
+}
+
+// Duty maintains the numbers of the nodes.
+func Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	r := &reconciler{
+		Term: t, queue: reconcile.NewQueue[struct{}](ctx, "numbers"), lastingEvents: reconcile.NewLastingEvents(t.Events), lastSeenNumbers: map[string]int{},
+	}
+	r.lastRun.Store(&time.Time{})
+	return reconcile.Duty{
+		Needs: []watch.Cache{t.Blocks, t.Endpoints, t.Nodes, t.Pools},
+		Begin: r.addEventHandlers,
+		Work:  r.queue.Workers(1, t.Log, r.labelNodesWithNumbers),
+	}
+}
+
+// addEventHandlers queues the numbering when the labels of a node change, and when a pool with parts or the use of its
+// addresses changes.
+func (r *reconciler) addEventHandlers() error {
+	nodeChanged := func(was, is *corev1.Node) {
+		if was == nil || !maps.Equal(was.Labels, is.Labels) {
+			r.queue.AddAfter(struct{}{}, batchDelay)
+		}
+	}
+	poolsChanged := func(pools ...*v2beta1.SpiderIPPool) {
+		if slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode != nil }) {
+			r.queue.AddAfter(struct{}{}, max(batchDelay, minInterval-time.Since(*r.lastRun.Load())))
+		}
+	}
+	blockChanged := func(b *ipblock.Object) { poolsChanged(r.Pools.Overlapping(b.Prefix())...) }
+	endpointChanged := func(e *holder.Endpoint) {
+		if e == nil {
+			return
+		}
+		for _, evidence := range e.Evidence {
+			if pool, ok := r.Pools.Get(evidence.Pool); ok {
+				poolsChanged(pool)
+			}
+		}
+	}
+	return errors.Join(
+		r.Nodes.OnChange(nodeChanged, func(was *corev1.Node) { nodeChanged(nil, was) }),
+		r.Pools.On(func(_, is *v2beta1.SpiderIPPool) { poolsChanged(is) }, nil),
+		r.Blocks.OnChange(func(_, is *ipblock.Object) { blockChanged(is) }, blockChanged),
+		r.Endpoints.OnChange(func(was, is *holder.Endpoint) { endpointChanged(was); endpointChanged(is) }, endpointChanged))
 }
 
 // labelNodesWithNumbers maintains the label whose number selects a node's part of the pools with
@@ -36,9 +95,7 @@ func (r *reconciler) enqueueNodeNumbering() {
 // the Nodes are listed from the API server, because the cache may lack the latest numbers. again is true
 // while a change waits for pods, which the controller does not watch.
 func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (again bool, err error) {
-	r.mu.Lock()
-	r.lastNodeNumbering = time.Now()
-	r.mu.Unlock()
+	r.lastRun.Store(new(time.Now()))
 	pools := r.listPerNodePools()
 	if len(pools) == 0 {
 		clear(r.lastSeenNumbers)

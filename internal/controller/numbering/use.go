@@ -1,4 +1,4 @@
-package poolstatus
+package numbering
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/parts"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -66,11 +65,11 @@ func showsPartOfNode(holder lease.HolderKind) bool {
 
 // collectLeasedAddresses adds the leased addresses of a pool to byNode.
 func (r *reconciler) collectLeasedAddresses(pool parts.Pool, byNode map[string][]addressOnNode) {
-	addrs, err := r.poolAddresses(pool.SpiderIPPool)
+	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		return // An invalid pool assigns no address.
 	}
-	r.eachBlock(addrs, func(b *ipblock.Object) {
+	for _, b := range r.Blocks.Overlapping(addrs.Prefixes()...) {
 		for _, l := range b.Block.Leases {
 			for offset := range l.Addrs.Offsets() {
 				addr := b.Block.Addr(offset)
@@ -82,7 +81,7 @@ func (r *reconciler) collectLeasedAddresses(pool parts.Pool, byNode map[string][
 				}
 			}
 		}
-	})
+	}
 }
 
 // collectEndpointAddresses adds to byNode the addresses of a pool that SpiderEndpoints place on the given nodes.
