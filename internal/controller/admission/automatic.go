@@ -94,18 +94,18 @@ func (h *Handler) validateDisplacement(ctx context.Context, is *v2beta1.SpiderIP
 
 // computeExportPatch keeps the addresses of an automatic pool when its export is applied again. The controller may
 // have resized the pool since.
-func (h *Handler) computeExportPatch(q *admissionv1.AdmissionRequest) []Operation {
+func (h *Handler) computeExportPatch(_ context.Context, q *admissionv1.AdmissionRequest, _ []byte) ([]Operation, error) {
 	is, errIs := decode[v2beta1.SpiderIPPool](q.Object.Raw)
 	was, errWas := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
 	if errIs != nil || errWas != nil || isFromPoolController(q) || !h.config.Subnets.MakesPools() || !application.RepeatsExport(is, was) {
-		return nil
+		return nil, nil
 	}
 	metav1.SetMetaDataAnnotation(&is.ObjectMeta, application.ExportedAnnotation, application.HashOfAddresses(&is.Spec))
 	patch := []Operation{addOperation("/metadata/annotations", is.Annotations), addOperation("/spec/ips", append(v2beta1.Ranges{}, was.Spec.IPs...))}
 	if !slices.Equal(is.Spec.ExcludeIPs, was.Spec.ExcludeIPs) {
 		patch = append(patch, addOperation("/spec/excludeIPs", append(v2beta1.Ranges{}, was.Spec.ExcludeIPs...)))
 	}
-	return patch
+	return patch, nil
 }
 
 // automaticPoolEditErrors refuses a person's change of the addresses of an automatic pool, which the controller

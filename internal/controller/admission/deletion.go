@@ -20,13 +20,6 @@ const (
 	AnnotationKeepPool = "holdfast.dev/keep-pool"
 )
 
-// isDeletionOf reports whether an admission request deletes a single object of a resource. It ignores a request
-// that deletes a collection. Such a request carries no object, and is followed by one request per object.
-func isDeletionOf(q *admissionv1.AdmissionRequest, resource string) bool {
-	return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
-		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == resource && q.SubResource == ""
-}
-
 // warnAboutPoolDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are
 // used by pods or pinned to them, the response warns that the finalizer keeps the pool until these pods are
 // gone.

@@ -84,8 +84,8 @@ type Handler struct {
 func NewHandler(c Config) http.Handler {
 	h := &Handler{config: c, reader: apiReader{c.CRDs}, semaphore: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+PathMutate, h.serveReview(h.mutate))
-	mux.HandleFunc("POST "+PathValidate, h.serveReview(h.validate))
+	mux.HandleFunc("POST "+PathMutate, h.serveReview(h.mutations().decide))
+	mux.HandleFunc("POST "+PathValidate, h.serveReview(h.validations().decide))
 	if c.Affinity != nil {
 		mux.HandleFunc("POST "+PathAffinity, h.serveAffinity())
 	}
@@ -177,122 +177,6 @@ func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {
 	return &review, nil
 }
 
-// isSpiderpoolCreateOrUpdate reports whether a request creates or updates an object of Spiderpool's API
-// group. Status updates do not count, and always pass.
-func isSpiderpoolCreateOrUpdate(q *admissionv1.AdmissionRequest) bool {
-	isWrite := q.Operation == admissionv1.Create || q.Operation == admissionv1.Update
-	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
-}
-
-// mutate answers a request to the mutating webhook: it adds an object's missing defaults. It rejects an
-// object that cannot be decoded, before the API server validates the schema. As an exception, an update passes if
-// the stored object already fails to decode in the same way.
-func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	if isPodCreation(q) {
-		return h.injectNetworks(ctx, q)
-	}
-	response := &admissionv1.AdmissionResponse{Allowed: true}
-	if !isSpiderpoolCreateOrUpdate(q) {
-		return response, nil
-	}
-	object, restoring := restoreEdits(q.Object.Raw)
-	operations, errs := h.computeDefaults(q.Resource.Resource, object)
-	if len(errs) > 0 && q.Operation == admissionv1.Update {
-		_, before := h.computeDefaults(q.Resource.Resource, q.OldObject.Raw)
-		errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
-			return slices.ContainsFunc(before, func(old *field.Error) bool { return old.Error() == err.Error() })
-		})
-	}
-	if len(errs) > 0 {
-		return rejectionResponse(q, errs), nil
-	}
-	if q.Resource.Resource == "spiderippools" {
-		membership, err := h.computeMembershipPatch(ctx, q, object)
-		if err != nil {
-			return nil, err
-		}
-		operations = slices.Concat(operations, membership, h.computeExportPatch(q))
-	}
-	return responseWithPatch(response, append(restoring, operations...))
-}
-
-// computeDefaults returns the defaults that an object lacks, or the errors that prevent defaulting.
-func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Operation, errs field.ErrorList) {
-	switch resource {
-	case "spiderippools":
-		if p, err := decode[v2beta1.SpiderIPPool](raw); err != nil {
-			errs = jsonTypeMismatchErrors[v2beta1.SpiderIPPool](raw)
-		} else if errs = poolErrorsBeforeSchemaCheck(p); len(errs) == 0 {
-			operations = PoolDefaultsPatch(p)
-		}
-	case "spidersubnets":
-		if s, err := decode[v2beta1.SpiderSubnet](raw); err != nil {
-			errs = jsonTypeMismatchErrors[v2beta1.SpiderSubnet](raw)
-		} else if errs = poolErrorsBeforeSchemaCheck(subnetAsPool(s)); len(errs) == 0 {
-			operations = SubnetDefaultsPatch(s)
-		}
-	case "spiderreservedips":
-		if r, err := decode[v2beta1.SpiderReservedIP](raw); err != nil {
-			errs = jsonTypeMismatchErrors[v2beta1.SpiderReservedIP](raw)
-		} else {
-			operations = ReservedIPDefaultsPatch(r)
-		}
-	case "spidermultusconfigs":
-		if smc, err := decode[v2beta1.SpiderMultusConfig](raw); err != nil {
-			errs = jsonTypeMismatchErrors[v2beta1.SpiderMultusConfig](raw)
-		} else if h.config.Rules.Inject {
-			operations = GroupLabelsPatch(smc)
-		}
-	}
-	return operations, errs
-}
-
-// validate answers a request to the validating webhook. The object has already passed schema validation.
-func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	if isDeletionOf(q, "spiderippools") {
-		return h.warnAboutPoolDeletion(ctx, q)
-	}
-	if isDeletionOf(q, "spidersubnets") {
-		return h.reviewSubnetDeletion(ctx, q)
-	}
-	if q.Resource.Resource == "networkpolicies" && h.config.WarnAboutPolicy != nil {
-		warnings, err := h.config.WarnAboutPolicy(ctx, q)
-		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: warnings}, err
-	}
-	if q.Resource.Resource == "network-attachment-definitions" {
-		v, err := decodeAndValidate(ctx, q, h.validateDefinition)
-		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: v.warnings}, err
-	}
-	if !isSpiderpoolCreateOrUpdate(q) && !isPodOrStatefulSetRequest(q) {
-		return &admissionv1.AdmissionResponse{Allowed: true}, nil
-	}
-	var v verdict
-	var err error
-	switch q.Resource.Resource {
-	case "statefulsets", "pods":
-		v, err = h.validateWorkload(ctx, q)
-	case "spiderippools":
-		if isFromPoolController(q) {
-			v, err = decodeAndValidate(ctx, q, h.validateControllerWrite)
-		} else {
-			v, err = decodeAndValidate(ctx, q, h.validatePool)
-		}
-	case "spidersubnets":
-		v, err = decodeAndValidate(ctx, q, h.validateSubnet)
-	case "spiderreservedips":
-		v, err = decodeAndValidate(ctx, q, h.validateReservedIP)
-	case "spidermultusconfigs":
-		v, err = decodeAndValidate(ctx, q, h.validateNetwork)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if len(v.errs) == 0 {
-		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: v.warnings}, nil
-	}
-	return rejectionResponse(q, v.errs), nil
-}
-
 // rejectionResponse returns the response that rejects an object with these errors.
 func rejectionResponse(q *admissionv1.AdmissionRequest, errs field.ErrorList) *admissionv1.AdmissionResponse {
 	status := apierrors.NewInvalid(schema.GroupKind{Group: q.Kind.Group, Kind: q.Kind.Kind}, q.Name, truncateErrors(errs)).Status()
@@ -327,6 +211,31 @@ func decode[T any](raw []byte) (*T, error) {
 		return nil, fmt.Errorf("read the object: %w", err)
 	}
 	return object, nil
+}
+
+func defaultsOfPool(p *v2beta1.SpiderIPPool) ([]Operation, field.ErrorList) {
+	if errs := poolErrorsBeforeSchemaCheck(p); len(errs) > 0 {
+		return nil, errs
+	}
+	return PoolDefaultsPatch(p), nil
+}
+
+func defaultsOfReservedIP(r *v2beta1.SpiderReservedIP) ([]Operation, field.ErrorList) {
+	return ReservedIPDefaultsPatch(r), nil
+}
+
+func (h *Handler) defaultsOfNetwork(smc *v2beta1.SpiderMultusConfig) ([]Operation, field.ErrorList) {
+	if !h.config.Rules.Inject {
+		return nil, nil
+	}
+	return GroupLabelsPatch(smc), nil
+}
+
+func (h *Handler) warnAboutPolicy(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
+	if h.config.WarnAboutPolicy != nil {
+		v.warnings, err = h.config.WarnAboutPolicy(ctx, q)
+	}
+	return v, err
 }
 
 func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {

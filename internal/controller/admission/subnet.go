@@ -230,3 +230,10 @@ func orphansDependents(q *admissionv1.AdmissionRequest) bool {
 	options, err := decode[metav1.DeleteOptions](q.Options.Raw)
 	return err == nil && options.PropagationPolicy != nil && *options.PropagationPolicy == metav1.DeletePropagationOrphan
 }
+
+func defaultsOfSubnet(s *v2beta1.SpiderSubnet) ([]Operation, field.ErrorList) {
+	if errs := poolErrorsBeforeSchemaCheck(subnetAsPool(s)); len(errs) > 0 {
+		return nil, errs
+	}
+	return SubnetDefaultsPatch(s), nil
+}

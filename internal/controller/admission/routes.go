@@ -1,0 +1,144 @@
+package admission
+
+import (
+	"context"
+	"slices"
+
+	admissionv1 "k8s.io/api/admission/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// mutations lists what is done to the requests at [PathMutate].
+func (h *Handler) mutations() routes {
+	return routes{
+		{isPodCreation, h.injectNetworks},
+		{writeOf("spiderippools"), defaulting(decoding(defaultsOfPool), h.computeMembershipPatch, h.computeExportPatch)},
+		{writeOf("spidersubnets"), defaulting(decoding(defaultsOfSubnet))},
+		{writeOf("spiderreservedips"), defaulting(decoding(defaultsOfReservedIP))},
+		{writeOf("spidermultusconfigs"), defaulting(decoding(h.defaultsOfNetwork))},
+		{isSpiderpoolCreateOrUpdate, defaulting(func([]byte) ([]Operation, field.ErrorList) { return nil, nil })},
+	}
+}
+
+// validations lists what is done to the requests at [PathValidate]. Their objects have passed schema validation.
+func (h *Handler) validations() routes {
+	isControllerWrite := func(q *admissionv1.AdmissionRequest) bool {
+		return writeOf("spiderippools")(q) && isFromPoolController(q)
+	}
+	return routes{
+		{isPodOrStatefulSetRequest, judging(h.validateWorkload)},
+		{isControllerWrite, validating(h.validateControllerWrite)},
+		{writeOf("spiderippools"), validating(h.validatePool)},
+		{deletionOf("spiderippools"), h.warnAboutPoolDeletion},
+		{writeOf("spidersubnets"), validating(h.validateSubnet)},
+		{deletionOf("spidersubnets"), h.reviewSubnetDeletion},
+		{writeOf("spiderreservedips"), validating(h.validateReservedIP)},
+		{writeOf("spidermultusconfigs"), validating(h.validateNetwork)},
+		{requestFor("network-attachment-definitions"), validating(h.validateDefinition)},
+		{requestFor("networkpolicies"), judging(h.warnAboutPolicy)},
+	}
+}
+
+type matchFunc func(*admissionv1.AdmissionRequest) bool
+
+// routes passes a request to the first entry that matches it, and allows any other request.
+type routes []struct {
+	matches matchFunc
+	decide  decideFunc
+}
+
+func (all routes) decide(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+	for _, route := range all {
+		if route.matches(q) {
+			return route.decide(ctx, q)
+		}
+	}
+	return &admissionv1.AdmissionResponse{Allowed: true}, nil
+}
+
+func requestFor(resource string) matchFunc {
+	return func(q *admissionv1.AdmissionRequest) bool { return q.Resource.Resource == resource }
+}
+
+func writeOf(resource string) matchFunc {
+	return func(q *admissionv1.AdmissionRequest) bool {
+		return isSpiderpoolCreateOrUpdate(q) && q.Resource.Resource == resource
+	}
+}
+
+// deletionOf matches the deletion of a single object. A request that deletes a collection carries no object, and is
+// followed by one request per object.
+func deletionOf(resource string) matchFunc {
+	return func(q *admissionv1.AdmissionRequest) bool {
+		return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
+			q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == resource && q.SubResource == ""
+	}
+}
+
+// isSpiderpoolCreateOrUpdate reports whether a request creates or updates an object of Spiderpool's API
+// group. Status updates do not count, and always pass.
+func isSpiderpoolCreateOrUpdate(q *admissionv1.AdmissionRequest) bool {
+	isWrite := q.Operation == admissionv1.Create || q.Operation == admissionv1.Update
+	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
+}
+
+// defaultsFunc returns the defaults that an object in JSON lacks, or the errors that prevent defaulting.
+type defaultsFunc func(object []byte) ([]Operation, field.ErrorList)
+
+// patchFunc returns further changes of an object that has no such errors.
+type patchFunc func(ctx context.Context, q *admissionv1.AdmissionRequest, object []byte) ([]Operation, error)
+
+// defaulting adds an object's missing defaults. It rejects an object that cannot be decoded, before the API server
+// validates the schema. As an exception, an update passes if the stored object already fails to decode in the same way.
+func defaulting(defaults defaultsFunc, further ...patchFunc) decideFunc {
+	return func(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+		object, restoring := restoreEdits(q.Object.Raw)
+		operations, errs := defaults(object)
+		if len(errs) > 0 && q.Operation == admissionv1.Update {
+			_, before := defaults(q.OldObject.Raw)
+			errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
+				return slices.ContainsFunc(before, func(old *field.Error) bool { return old.Error() == err.Error() })
+			})
+		}
+		if len(errs) > 0 {
+			return rejectionResponse(q, errs), nil
+		}
+		for _, patch := range further {
+			more, err := patch(ctx, q, object)
+			if err != nil {
+				return nil, err
+			}
+			operations = append(operations, more...)
+		}
+		return responseWithPatch(&admissionv1.AdmissionResponse{Allowed: true}, append(restoring, operations...))
+	}
+}
+
+func decoding[T any](defaults func(*T) ([]Operation, field.ErrorList)) defaultsFunc {
+	return func(raw []byte) ([]Operation, field.ErrorList) {
+		object, err := decode[T](raw)
+		if err != nil {
+			return nil, jsonTypeMismatchErrors[T](raw)
+		}
+		return defaults(object)
+	}
+}
+
+// judging rejects an object whose verdict has errors.
+func judging(judge func(context.Context, *admissionv1.AdmissionRequest) (verdict, error)) decideFunc {
+	return func(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+		v, err := judge(ctx, q)
+		if len(v.errs) > 0 {
+			return rejectionResponse(q, v.errs), err
+		}
+		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: v.warnings}, err
+	}
+}
+
+func validating[T any](validate func(ctx context.Context, is, was *T) (verdict, error)) decideFunc {
+	return judging(func(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
+		return decodeAndValidate(ctx, q, validate)
+	})
+}
