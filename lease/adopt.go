@@ -26,43 +26,38 @@ func (l *Lessee) Adopt(ctx context.Context, podUID string) error {
 	if !l.isStarted() {
 		return ErrNotStarted
 	}
-	before := l.markAdoptableAsPinning(podUID)
-	if err := l.flushJournal(); err != nil {
+	// One step records for all addresses that their pins may exist from now on.
+	var before []Entry
+	l.mu.Lock()
+	for _, e := range l.journal.entries {
+		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.cache.isLeased(e.Addr) {
+			continue
+		}
+		before = append(before, e)
+		if !e.Pinning {
+			e.Pinning = true
+			l.journal.set(e)
+		}
+	}
+	l.mu.Unlock()
+	slices.SortFunc(before, compareByAddr)
+	if err := l.journal.flush(); err != nil {
 		return err
 	}
 	var errs []error
 	for _, e := range before {
 		errs = append(errs, l.pinAdoptedAddress(ctx, &e))
 	}
-	return errors.Join(append(errs, l.flushJournal())...)
-}
-
-// markAdoptableAsPinning sets [Entry.Pinning] on all adoptable addresses of a pod in one step, to record that
-// their pins may exist from now on. It returns the entries as they were before.
-func (l *Lessee) markAdoptableAsPinning(podUID string) (previousEntries []Entry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.entries {
-		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.isLeasedToThisNode(e.Addr) {
-			continue
-		}
-		previousEntries = append(previousEntries, e)
-		if !e.Pinning {
-			e.Pinning = true
-			l.setJournalEntry(e)
-		}
-	}
-	slices.SortFunc(previousEntries, compareByAddr)
-	return previousEntries
+	return errors.Join(append(errs, l.journal.flush())...)
 }
 
 // pinAdoptedAddress pins a running pod's address to the pod's name, after a StatefulSet has adopted the pod. e is
 // the address's journal entry from before its field Pinning was set.
 func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 	id := e.Identity()
-	done, err := l.adoptionLocks.lock(ctx, id.withoutInterface())
+	done, err := l.identities.lockAdoption(ctx, id)
 	if err != nil {
-		return fmt.Errorf("wait for other changes of the pins of %s: %w", id, err)
+		return err
 	}
 	defer done()
 	if !l.changeEntryIfStillPinning(e, func(*Entry) {}) {
@@ -70,12 +65,12 @@ func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 	}
 	if e.Pinning {
 		// An earlier attempt to write the pin may have succeeded, and the cached block may not show that yet.
-		if _, err := l.readBlock(ctx, BlockOf(e.Addr)); err != nil {
+		if _, err := l.blocks.read(ctx, BlockOf(e.Addr)); err != nil {
 			return err
 		}
 	}
 	if _, err = l.removePinOfOwnPod(ctx, e); err == nil {
-		err = l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error { return b.Pin(l.node.UID, e.Addr, id) })
+		err = l.blocks.update(ctx, BlockOf(e.Addr), func(b *Block) error { return b.Pin(l.node.UID, e.Addr, id) })
 	}
 	refused := errors.Is(err, ErrNotLeased) || errors.Is(err, ErrNotPinned) || id.Validate() != nil
 	if err != nil && !refused {
@@ -83,7 +78,7 @@ func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 	}
 	l.changeEntryIfStillPinning(e, func(now *Entry) {
 		now.Pinning, now.Sticky = false, !refused
-		l.setJournalEntry(*now)
+		l.journal.set(*now)
 	})
 	return nil
 }
@@ -93,7 +88,7 @@ func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 func (l *Lessee) changeEntryIfStillPinning(e *Entry, f func(current *Entry)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	current := l.entries[e.Addr]
+	current := l.journal.entries[e.Addr]
 	if current.Owner != e.Owner || current.State != Assigned || !current.Pinning {
 		return false
 	}

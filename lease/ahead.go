@@ -31,19 +31,19 @@ const preparedAddrTimeout = 5 * time.Minute
 // list addresses that have no pin. pinAddressesBeforeAdd then leaves the decision to the ADD, because giving
 // such addresses up later would remove them from the SpiderEndpoint.
 func (l *Lessee) pinAddressesBeforeAdd(ctx context.Context, r Request, families [][]Pool) error {
-	if ep, err := l.fetchEndpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
+	if ep, err := l.endpoints.fetch(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
 		return err
 	}
 	if !r.OnlyFrom {
 		found, _, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
-		l.unreserveAddrs(found)
+		l.stock.unreserveAll(found)
 		if err != nil || len(found) > 0 {
 			return err
 		}
 	}
 	r.ahead = true
 	placed, err := l.pickAndPinNewAddrs(ctx, &r, families, nil)
-	defer l.unreserveAddrs(placed)
+	defer l.stock.unreserveAll(placed)
 	if err == nil {
 		_, err = l.assignAddrs(&r, slices.Clone(placed))
 	}
@@ -60,7 +60,7 @@ func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(ep.Addresses, func(a EndpointAddress) bool {
-		e := l.entries[a.Addr]
+		e := l.journal.entries[a.Addr]
 		keptFromEarlierPod := e.Prepared() && !e.Ahead
 		return e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod || e.SandboxUnknown()
 	})
@@ -72,9 +72,9 @@ func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		awaitsAdd := e.Ahead || e.Prepared()
-		if awaitsAdd && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
+		if awaitsAdd && e.Owner.PodUID == podUID && !l.stock.isReserved(e.Addr) {
 			l.takeBackPreparedAddr(e)
 			anyChanged = true
 		}
@@ -88,8 +88,8 @@ func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
 func (l *Lessee) Evict(retained Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := l.entries[retained.Addr]
-	if e.State != Retained || !sameEntry(&e, &retained) || l.busy[e.Addr] {
+	e := l.journal.entries[retained.Addr]
+	if e.State != Retained || !sameEntry(&e, &retained) || l.stock.isReserved(e.Addr) {
 		return false
 	}
 	e.Evicted = true
@@ -101,7 +101,7 @@ func (l *Lessee) Evict(retained Entry) bool {
 // pin. It returns the new journal entry. The caller holds l.mu.
 func (l *Lessee) markForUnpinning(e Entry) Entry {
 	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
-	l.setJournalEntry(e)
+	l.journal.set(e)
 	return e
 }
 
@@ -113,7 +113,7 @@ func (l *Lessee) takeBackPreparedAddr(e Entry) {
 		return
 	}
 	e.State, e.Owner.PodUID = Retained, ""
-	l.setJournalEntry(e)
+	l.journal.set(e)
 }
 
 // expireAddrsAwaitingAdd gives up the addresses that have waited longer than preparedAddrTimeout for their
@@ -121,19 +121,19 @@ func (l *Lessee) takeBackPreparedAddr(e Entry) {
 func (l *Lessee) expireAddrsAwaitingAdd() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.entries {
-		if e.Ahead && e.Prepared() && !l.busy[e.Addr] && l.now().Sub(e.Since) > preparedAddrTimeout {
+	for _, e := range l.journal.entries {
+		if e.Ahead && e.Prepared() && !l.stock.isReserved(e.Addr) && l.now().Sub(e.Since) > preparedAddrTimeout {
 			l.markForUnpinning(e)
 		}
 	}
 }
 
 // unpinUnrequestedAddrs unpins the addresses that were pinned in advance for the request's interface, but that the
-// request does not ask for. The caller holds the lock of [Lessee.lockIdentity].
+// request does not ask for. The caller holds the lock of [identityLocks.lock].
 func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Request) error {
 	l.mu.Lock()
 	var misplaced []Entry
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		if e.isUnrequested() && e.Identity() == r.identity() && !r.asksFor(e.Addr) {
 			misplaced = append(misplaced, l.markForUnpinning(e))
 		}
@@ -153,48 +153,25 @@ func (r *Request) asksFor(addr netip.Addr) bool {
 	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
 }
 
-// hasAddrsAwaitingAdd reports whether addresses were pinned to id in advance, and no ADD has asked for them yet,
-// here or on another node.
-func (l *Lessee) hasAddrsAwaitingAdd(id Identity) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.entries {
-		if e.isUnrequested() && e.Identity() == id && !l.hasLeaseMoved(&e) {
-			return true
-		}
-	}
-	return false
-}
-
 // removeFromEndpoint removes an entry's address from the SpiderEndpoint. The address's pin is already gone. No other
 // writer removes it while the pod waits, so the entry has to stay until this succeeds.
 func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) (err error) {
 	for range maxPinningAttempts {
-		if err = l.tryRemoveFromEndpoint(ctx, e); !errors.Is(err, ErrConflict) {
+		var ep Endpoint
+		if ep, err = l.cluster.Endpoint(ctx, e.Namespace, e.Pod); errors.Is(err, ErrNotFound) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
+		}
+		if ep.Node != l.node.Name || !ep.Has(e.Addr) {
+			return nil // The endpoint of a later pod is written by that pod's node.
+		}
+		ep.Addresses = slices.DeleteFunc(slices.Clone(ep.Addresses), func(a EndpointAddress) bool { return a.Addr == e.Addr })
+		if _, err = l.cluster.PutEndpoint(ctx, ep); err == nil {
+			return nil
+		} else if !errors.Is(err, ErrConflict) {
 			break
 		}
 	}
-	return err
-}
-
-func (l *Lessee) tryRemoveFromEndpoint(ctx context.Context, e *Entry) error {
-	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
-	if errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
-	}
-	if ep.Node != l.node.Name {
-		return nil // The endpoint belongs to a later pod, whose node writes it.
-	}
-	named := len(ep.Addresses)
-	ep.Addresses = slices.DeleteFunc(slices.Clone(ep.Addresses), func(a EndpointAddress) bool { return a.Addr == e.Addr })
-	if len(ep.Addresses) == named {
-		return nil
-	}
-	if _, err := l.cluster.PutEndpoint(ctx, ep); err != nil {
-		return fmt.Errorf("remove %s from the endpoint of %s/%s: %w", e.Addr, e.Namespace, e.Pod, err)
-	}
-	return nil
+	return fmt.Errorf("remove %s from the endpoint of %s/%s: %w", e.Addr, e.Namespace, e.Pod, err)
 }

@@ -145,7 +145,7 @@ func (l *Lessee) prepareRecordingPodInPin(ctx context.Context, pin Pin, pod Bear
 // shows the pod whose node leased the address last.
 func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	r := Request{Owner: e.Owner, Namespace: e.Namespace, Pod: e.Pod, Kind: e.Kind, Bearer: e.Bearer}
-	done, err := l.lockIdentity(ctx, r.identity())
+	done, err := l.identities.lock(ctx, r.identity())
 	if err != nil {
 		return err
 	}
@@ -157,9 +157,9 @@ func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	if !ok {
 		return err
 	}
-	l.unreserveAddrs([]Entry{*e})
+	l.stock.unreserve(e.Addr)
 	l.expireCoolDowns()
-	return l.flushJournal()
+	return l.journal.flush()
 }
 
 // IsOnlyBearer reports whether the pin of the entry's address is known to record no pod but the entry's. No other
@@ -167,6 +167,6 @@ func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 func (l *Lessee) IsOnlyBearer(e *Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	pin, _ := l.cachedPin(e.Addr)
+	pin, _ := l.cache.pinAt(e.Addr)
 	return pin.Bearers == BearersOf(e.podAsBearer())
 }

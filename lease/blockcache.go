@@ -1,11 +1,26 @@
 package lease
 
 import (
-	"context"
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
 )
+
+// blockCache is what this node knows of the blocks. It makes no request: [blockStore] fills it.
+//
+// The state of a block in which this node has leased never goes back to an earlier version. So it is at least as
+// new as this node's last write, however much a watch lags.
+//
+// It has no lock: the caller of each method holds the mutex that also guards the [journal].
+type blockCache struct {
+	nodeUID string
+	blocks  map[netip.Prefix]cachedBlock
+	// listVersion is the resourceVersion at which [Lessee.Start] was told all leases of this node. A lagging watch
+	// may report a lease that had already ended then. Only this version shows that, because the list did not contain
+	// that block.
+	listVersion string
+}
 
 // cachedBlock is the latest state of a block that this node has seen.
 type cachedBlock struct {
@@ -28,155 +43,96 @@ func Newer(x, y string) bool {
 	return strings.Compare(x, y) > 0
 }
 
-// cacheBlock stores a block's state, unless a later state is already cached, such as the result of this
-// node's last write.
-func (l *Lessee) cacheBlock(b Block) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	v, ok := l.blocks[b.prefix]
+// put stores a block's state, unless a later state is already cached. It reports whether an address has become
+// claimable in a known block in which this node leases.
+func (c *blockCache) put(b Block) (hasMoreRoom bool) {
+	v, ok := c.blocks[b.prefix]
 	needsRefresh := !v.trusted && b.Version == v.block.Version
 	if ok && !Newer(b.Version, v.block.Version) && !needsRefresh {
-		return
+		return false
 	}
-	l.blocks[b.prefix] = cachedBlock{block: b, trusted: true, everLeased: v.everLeased || b.LeasedTo(l.node.UID) != 0}
-	if ok && b.LeasedTo(l.node.UID) != 0 && b.Claimable()&^v.block.Claimable() != 0 {
-		l.notifyFreed()
-	}
+	isLeased := b.LeasedTo(c.nodeUID) != 0
+	c.blocks[b.prefix] = cachedBlock{block: b, trusted: true, everLeased: v.everLeased || isLeased}
+	return ok && isLeased && b.Claimable()&^v.block.Claimable() != 0
 }
 
-// uncacheMissingBlock removes a block from the cache after the API server has answered "not found". before is
-// the version that was cached when that read began. If the cached version has changed since, the block stays.
-func (l *Lessee) uncacheMissingBlock(prefix netip.Prefix, before string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.blocks[prefix].block.Version == before {
-		l.uncacheBlock(prefix)
-	}
-}
-
-// uncacheBlock drops the state of a block. If this node has ever leased in the block, it
-// keeps the version, so that older states are still ignored. The caller holds l.mu.
-func (l *Lessee) uncacheBlock(prefix netip.Prefix) {
-	v := l.blocks[prefix]
+// drop forgets the state of a block. If this node has ever leased in the block, it keeps the version, so that
+// older states are still ignored.
+func (c *blockCache) drop(prefix netip.Prefix) {
+	v := c.blocks[prefix]
 	if !v.everLeased {
-		delete(l.blocks, prefix)
+		delete(c.blocks, prefix)
 		return
 	}
-	l.blocks[prefix] = cachedBlock{block: Block{prefix: prefix, Version: v.block.Version}, trusted: true, everLeased: true}
+	c.blocks[prefix] = cachedBlock{block: Block{prefix: prefix, Version: v.block.Version}, trusted: true, everLeased: true}
 }
 
-// markCacheStale makes the next update of a block start with a read.
-func (l *Lessee) markCacheStale(prefix netip.Prefix) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if v, ok := l.blocks[prefix]; ok {
+// dropUnleased drops the blocks in which this node leases nothing, except those that are still needed.
+func (c *blockCache) dropUnleased(isNeeded func(netip.Prefix) bool) {
+	for prefix, v := range c.blocks {
+		if !isNeeded(prefix) && v.block.LeasedTo(c.nodeUID) == 0 {
+			c.drop(prefix)
+		}
+	}
+}
+
+// markStale makes a block not fresh until it is put again.
+func (c *blockCache) markStale(prefix netip.Prefix) {
+	if v, ok := c.blocks[prefix]; ok {
 		v.trusted = false
-		l.blocks[prefix] = v
+		c.blocks[prefix] = v
 	}
 }
 
-// Observe stores the state of a block that a watch has reported. It makes no
-// request; [Lessee.Tidy] acts on the new state.
-func (l *Lessee) Observe(b Block) error {
-	if err := b.Validate(); err != nil {
-		return err
-	}
-	if l.isNewerThanInitialList(b) {
-		l.cacheBlock(b)
-	}
-	return nil
+// get returns the state of a block, and whether an update can be based on it. It cannot after a failed update of
+// the block. Nor can it if this node leases nothing in the block, because the node does not watch such blocks.
+func (c *blockCache) get(prefix netip.Prefix) (b Block, fresh bool) {
+	v := c.blocks[prefix]
+	return v.block, v.trusted && v.block.LeasedTo(c.nodeUID) != 0
 }
 
-// isNewerThanInitialList reports whether b is newer than the list of this node's leases that [Lessee.Start]
-// received. A lagging watch may report a lease that had already ended when that list was read. The cache
-// cannot detect this, because the list did not contain that block.
-func (l *Lessee) isNewerThanInitialList(b Block) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return Newer(b.Version, l.startVersion)
+// isLeased reports whether this node leases addr.
+func (c *blockCache) isLeased(addr netip.Addr) bool {
+	v, ok := c.blocks[BlockOf(addr)]
+	return ok && v.block.LeasedTo(c.nodeUID).Has(Offset(addr))
 }
 
-// Missing handles a watch event which says that a block is gone, or that this node no longer leases in it. A
-// watch may lag, so Missing reads the block from the cluster. If the journal has addresses whose lease has
-// ended there, for example because the block was deleted by hand, Missing leases them again.
-func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
-	l.mu.Lock()
-	before := l.blocks[prefix].block
-	l.mu.Unlock()
-	b, err := l.readBlock(ctx, prefix)
-	if err != nil {
-		return err
-	}
-	lost := before.LeasedTo(l.node.UID) &^ b.LeasedTo(l.node.UID)
-	if l.Ready() != nil {
-		return nil
-	}
-	// Another call may have read the block first, so that the cache does not show the loss.
-	_, err = l.restoreLeasesInBlock(ctx, prefix, func(e *Entry) bool {
-		usedWithoutLease := e.State == Assigned && !e.Moved && b.Claimable().Has(Offset(e.Addr))
-		return lost.Has(Offset(e.Addr)) || usedWithoutLease
-	})
-	return err
-}
-
-// Leasing returns the sorted prefixes of the cached blocks in which this node leases addresses. If a watch
-// has finished its initial list and lacks one of these blocks, call [Lessee.Missing] for the block: the lease
-// may have ended before the watch restarted.
-func (l *Lessee) Leasing() []netip.Prefix {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var in []netip.Prefix
-	for prefix, v := range l.blocks {
-		if v.block.LeasedTo(l.node.UID) != 0 {
-			in = append(in, prefix)
-		}
-	}
-	slices.SortFunc(in, netip.Prefix.Compare)
-	return in
-}
-
-// Latest returns the most recently changed block among the cached blocks in which this node leases addresses.
-func (l *Lessee) Latest() (latest Block, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, v := range l.blocks {
-		if v.block.LeasedTo(l.node.UID) != 0 && Newer(v.block.Version, latest.Version) {
-			latest, ok = v.block.Clone(), true
-		}
-	}
-	return latest, ok
-}
-
-// isLeasedToThisNode reports whether this node leases addr, according to the cached block. The caller holds l.mu.
-func (l *Lessee) isLeasedToThisNode(addr netip.Addr) bool {
-	v, ok := l.blocks[BlockOf(addr)]
-	return ok && v.block.LeasedTo(l.node.UID).Has(Offset(addr))
-}
-
-// cachedPin returns the pin of addr in the cached block. The caller holds l.mu.
-func (l *Lessee) cachedPin(addr netip.Addr) (Pin, bool) {
-	v, ok := l.blocks[BlockOf(addr)]
-	if !ok {
-		return Pin{}, false
-	}
+func (c *blockCache) pinAt(addr netip.Addr) (Pin, bool) {
+	v := c.blocks[BlockOf(addr)]
 	return v.block.PinAt(addr)
 }
 
-// freeAddrs iterates over the addresses that may be assigned: they are leased to this node, not pinned, not
-// in the journal, and not reserved by another call (l.busy). The caller holds l.mu.
-func (l *Lessee) freeAddrs() func(yield func(netip.Addr) bool) {
-	return func(yield func(netip.Addr) bool) {
-		for _, v := range l.blocks {
-			free := v.block.LeasedTo(l.node.UID) &^ v.block.Pinned()
-			for o := range free.Offsets() {
-				addr := v.block.Addr(o)
-				if _, taken := l.entries[addr]; taken || l.busy[addr] {
-					continue
-				}
-				if !yield(addr) {
+// leasedBlocks iterates over the blocks in which this node leases addresses, each with these addresses.
+func (c *blockCache) leasedBlocks() iter.Seq2[Block, Set] {
+	return func(yield func(Block, Set) bool) {
+		for _, v := range c.blocks {
+			if leased := v.block.LeasedTo(c.nodeUID); leased != 0 && !yield(v.block, leased) {
+				return
+			}
+		}
+	}
+}
+
+// leasedPins iterates over the pins of the addresses that this node leases.
+func (c *blockCache) leasedPins() iter.Seq[Pin] {
+	return func(yield func(Pin) bool) {
+		for b, leased := range c.leasedBlocks() {
+			for _, p := range b.Pins {
+				if leased.Has(Offset(p.Addr)) && !yield(p) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// pinsOfKind returns the leased pins of one kind, in the order of the addresses.
+func (c *blockCache) pinsOfKind(kind HolderKind) (pins []Pin) {
+	for p := range c.leasedPins() {
+		if p.Holder().Kind == kind {
+			pins = append(pins, p)
+		}
+	}
+	slices.SortFunc(pins, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
+	return pins
 }

@@ -12,14 +12,7 @@ type Changes struct {
 func (l *Lessee) Changes() Changes {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.changeCounts
-}
-
-// countLeaseChanges adds the lease changes of a successful block update to the counts of [Lessee.Changes].
-func (l *Lessee) countLeaseChanges(before, after *Block) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.changeCounts.addLeaseDifference(l.node.UID, before, after)
+	return l.blocks.changes
 }
 
 func (c *Changes) addLeaseDifference(nodeUID string, before, after *Block) {

@@ -43,9 +43,9 @@
 //
 //  1. An address has at most one lessee. Every change of a block is one guarded update: it names the version that
 //     it was computed from, or creates a block that must not exist. After a conflict, the writer reads the block
-//     and computes the change again (blockupdate.go).
+//     and computes the change again (blockstore.go).
 //  2. A lessee gives an address to at most one owner, and the journal entry is on disk before the answer
-//     (flush.go). The same owner gets the same answer. The address is released by the last DEL among the sandboxes
+//     (journal.go). The same owner gets the same answer. The address is released by the last DEL among the sandboxes
 //     that have asked for it, and a DEL of another sandbox changes nothing (lessee.go).
 //  3. A pinned address goes only to its holder. Unless the journal knows the pod's UID, the lessee first reads the
 //     block, and finds both pin and lease there (confirmPin, in place.go).
@@ -228,10 +228,14 @@
 //
 // # Reading order
 //
-// Begin with block.go (shared state), journal.go and phase.go (the node's state), cluster.go (what can fail) and
-// lessee.go (ADD and DEL). Then read claim.go and yield.go for leases, place.go, placenew.go and takeover.go for
+// Begin with block.go (shared state), entry.go and phase.go (the node's state), cluster.go (what can fail) and
+// lessee.go (ADD and DEL). Then read pick.go and yield.go for leases, place.go, placenew.go and takeover.go for
 // identities, and tidy.go. Each other file adds one feature, such as static addresses (static.go), changed
 // networks (match.go) or a pod that gets its identity while it runs (adopt.go).
+//
+// These steps keep their state in parts. Each part has a file of its own that begins with its invariants and its
+// locking: journal.go, blockcache.go, blockstore.go, stock.go, claim.go, waitqueue.go, endpointcache.go and
+// identitylocks.go.
 //
 // Package leasetest implements both interfaces, and can lose races, answers and unsynced writes. model/ checks the
 // protocol in every order of events in small clusters, and package agent/node simulates whole ones.

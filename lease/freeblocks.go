@@ -61,23 +61,25 @@ func regionsOf(set *netipx.IPSet) []netip.Prefix {
 // claimFromListedBlocks lists the blocks with free addresses, and claims addresses of the pool from them
 // until this node has a free address for each waiting pod. It lists at most once per minBlockListInterval,
 // and returns the number of addresses claimed.
-func (l *Lessee) claimFromListedBlocks(ctx context.Context, p Pool, waiting func() int) (int, error) {
-	if !l.allowBlockListRequest(p.Name) {
+func (c *claimer) claimFromListedBlocks(ctx context.Context, p Pool, waiting func() int) (int, error) {
+	if !c.allowBlockListRequest(p.Name) {
 		return 0, nil
 	}
-	blocks, err := l.cluster.Roomy(ctx, regionsOf(p.Ranges))
+	blocks, err := c.cluster.Roomy(ctx, regionsOf(p.Ranges))
 	if err != nil {
 		// Without the list, a later search may still find an address.
 		return 0, fmt.Errorf("pool %q: %w: list blocks with free addresses: %w", p.Name, ErrSearching, err)
 	}
 	total := 0
-	missing := func() int { return waiting() - l.countFreeAddrs(p) }
-	for _, b := range l.shuffleForNode(blocks) {
+	missing := func() int { return waiting() - c.stock.count(p) }
+	for _, b := range c.shuffleForNode(blocks) {
 		if b.addrsInRanges(p.Ranges)&b.Claimable() == 0 {
 			continue
 		}
-		l.unmarkBlockFull(b.prefix, p)
-		got, _, err := l.claimInBlock(ctx, b.prefix, p, missing)
+		c.mu.Lock()
+		delete(c.full, keyOfPoolAndBlock(p, b.prefix))
+		c.mu.Unlock()
+		got, _, err := c.claimInBlock(ctx, b.prefix, p, missing)
 		total += got
 		if err != nil || missing() <= 0 {
 			return total, err
@@ -88,30 +90,24 @@ func (l *Lessee) claimFromListedBlocks(ctx context.Context, p Pool, waiting func
 
 // allowBlockListRequest rate-limits the list requests for a pool. It reports whether a request is allowed
 // now, and if so records the time.
-func (l *Lessee) allowBlockListRequest(pool string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := l.now()
-	if ago := now.Sub(l.search.listedAt[pool]); 0 <= ago && ago < minBlockListInterval {
+func (c *claimer) allowBlockListRequest(pool string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.now()
+	if ago := now.Sub(c.listedAt[pool]); 0 <= ago && ago < minBlockListInterval {
 		return false
 	}
-	l.search.listedAt[pool] = now
+	c.listedAt[pool] = now
 	return true
 }
 
 // shuffleForNode sorts blocks in an order that differs from node to node, so that nodes
 // with the same list begin with different blocks.
-func (l *Lessee) shuffleForNode(blocks []Block) []Block {
+func (c *claimer) shuffleForNode(blocks []Block) []Block {
 	key := func(b Block) uint64 {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(l.node.UID + b.Name())) // A hash.Hash never returns an error.
+		_, _ = h.Write([]byte(c.node.UID + b.Name())) // A hash.Hash never returns an error.
 		return h.Sum64()
 	}
 	return slices.SortedFunc(slices.Values(blocks), func(x, y Block) int { return cmp.Compare(key(x), key(y)) })
-}
-
-func (l *Lessee) unmarkBlockFull(prefix netip.Prefix, p Pool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.search.full, keyOfPoolAndBlock(p, prefix))
 }

@@ -11,12 +11,6 @@ import (
 // that pod would wait for its own pin, as after the reboot of a node whose pods had their addresses from another
 // IPAM. So it gets the pinned address. The search for a free address has seen the pin.
 
-// fullBlock says until when a pool's part of a block is cached as full, and which single pods had pins in it.
-type fullBlock struct {
-	until time.Time
-	held  []Pin
-}
-
 func (b *Block) pinsOfSinglePods() []Pin {
 	return slices.DeleteFunc(slices.Clone(b.Pins), func(p Pin) bool { return p.Holder().Kind != HolderPod })
 }
@@ -28,7 +22,7 @@ func (l *Lessee) pickHeldAddr(ctx context.Context, r *Request, pools []Pool) (e 
 		return Entry{}, false, nil
 	}
 	for _, p := range pools {
-		addr, found := l.findHeldAddr(r.waitingPodIdentity(), p)
+		addr, found := l.claims.findHeldAddr(r.waitingPodIdentity(), p)
 		if !found {
 			continue
 		}
@@ -39,37 +33,23 @@ func (l *Lessee) pickHeldAddr(ctx context.Context, r *Request, pools []Pool) (e 
 	return Entry{}, false, nil
 }
 
-// findHeldAddr returns the lowest address of a pool that the last search saw pinned to a pod.
-func (l *Lessee) findHeldAddr(pod Identity, p Pool) (addr netip.Addr, found bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, full := range l.search.full {
-		for _, pin := range full.held {
-			if pin.Identity == pod && p.Ranges.Contains(pin.Addr) && (!found || pin.Addr.Less(addr)) {
-				addr, found = pin.Addr, true
-			}
-		}
-	}
-	return addr, found
-}
-
 // claimHeldAddr leases and reserves an address, if it is still pinned to the pod.
 func (l *Lessee) claimHeldAddr(ctx context.Context, pod Identity, addr netip.Addr) (got bool, err error) {
-	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	done, err := l.blocks.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
 		return false, err
 	}
 	defer done()
-	if _, unused := l.reserveAddrIfUnused(addr); !unused {
+	if _, unused := l.stock.reserveIfUnused(addr); !unused {
 		return false, nil
 	}
-	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+	err = l.blocks.update(ctx, BlockOf(addr), func(b *Block) error {
 		pin, _ := b.PinAt(addr)
 		got = pin.Identity == pod && b.Choose(l.node, addr, pod, true)
 		return nil
 	})
 	if got = got && err == nil; !got {
-		l.unreserveAddrs([]Entry{{Addr: addr}})
+		l.stock.unreserve(addr)
 	}
 	return got, err
 }
@@ -85,8 +65,8 @@ func (p *Pin) isOfPod(e *Entry) bool {
 // Lease and journal keep the address until it is pinned again.
 func (l *Lessee) removePinOfOwnPod(ctx context.Context, e *Entry) (found bool, err error) {
 	l.mu.Lock()
-	pin, _ := l.cachedPin(e.Addr)
-	found = pin.isOfPod(e) && l.isLeasedToThisNode(e.Addr)
+	pin, _ := l.cache.pinAt(e.Addr)
+	found = pin.isOfPod(e) && l.cache.isLeased(e.Addr)
 	l.mu.Unlock()
 	if !found {
 		return false, nil

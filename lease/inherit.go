@@ -19,7 +19,7 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 		if at == maxBlocksPerSearch {
 			break
 		}
-		b, err := l.currentBlock(ctx, prefix)
+		b, err := l.blocks.current(ctx, prefix)
 		if err != nil {
 			return false, err
 		}
@@ -43,7 +43,7 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 // since b was read.
 func (l *Lessee) leaseOrphanedPinnedAddr(ctx context.Context, b Block, pin Pin, p Pool) error {
 	id := pin.Identity
-	done, err := l.lockIdentity(ctx, id)
+	done, err := l.identities.lock(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (l *Lessee) leaseOrphanedPinnedAddr(ctx context.Context, b Block, pin Pin, 
 	if err := l.journalAddrBeforeTakeOver(&absent, &EndpointAddress{Addr: pin.Addr, Detail: p.Detail(pin.Addr)}); err != nil {
 		return err
 	}
-	if err := l.putBlock(ctx, &b, next); err != nil {
+	if err := l.blocks.put(ctx, &b, next); err != nil {
 		return fmt.Errorf("take %s over from a node that is gone: %w", pin.Addr, err)
 	}
 	return nil

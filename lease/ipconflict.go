@@ -37,11 +37,9 @@ func (l *Lessee) SetAsideFor(
 	if len(addrs) == 0 || s.Container == "" || s.Container == UnknownSandbox {
 		return false, ErrNotHeld
 	}
-	l.mu.Lock()
-	id := l.journaledIdentityOf(addrs[0])
-	l.mu.Unlock()
+	e := l.journal.get(addrs[0])
 	// The lock lets an ADD of the sandbox that is in progress finish first.
-	done, err := l.lockIdentity(ctx, id)
+	done, err := l.identities.lock(ctx, e.Identity())
 	if err != nil {
 		return false, err
 	}
@@ -50,29 +48,20 @@ func (l *Lessee) SetAsideFor(
 	if err != nil {
 		return false, err
 	}
-	return aside, l.flushJournal()
+	return aside, l.journal.flush()
 }
 
 // EndConflict ends the quarantine of an address ([Lessee.SetAside]), because the external host no longer uses
 // it. It reports false if the address is not in such a quarantine.
 func (l *Lessee) EndConflict(addr netip.Addr) (bool, error) {
 	l.mu.Lock()
-	e := l.entries[addr]
-	ended := e.InConflict() && !l.busy[addr]
+	e := l.journal.entries[addr]
+	ended := e.InConflict() && !l.stock.isReserved(addr)
 	if ended {
-		l.dropJournalEntry(addr)
-		l.freedAt[addr] = l.now()
-		l.notifyFreed()
+		l.stock.restock(addr, l.now())
 	}
 	l.mu.Unlock()
-	return ended, l.flushJournal()
-}
-
-// journaledIdentityOf returns the pod name and interface that the journal records for an address. The caller holds
-// l.mu.
-func (l *Lessee) journaledIdentityOf(addr netip.Addr) Identity {
-	e := l.entries[addr]
-	return e.Identity()
+	return ended, l.journal.flush()
 }
 
 // quarantineConflictingAddrs does the work of [Lessee.SetAside] in memory: it checks and changes all journal
@@ -80,10 +69,10 @@ func (l *Lessee) journaledIdentityOf(addr netip.Addr) Identity {
 func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration) (bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first := l.entries[addrs[0]]
+	first := l.journal.entries[addrs[0]]
 	again := 0
 	for _, addr := range addrs {
-		e, ok := l.entries[addr]
+		e, ok := l.journal.entries[addr]
 		hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
 		switch {
 		case !ok || e.Owner.Interface != s.Owner.Interface || e.Identity() != first.Identity():
@@ -92,14 +81,14 @@ func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, hostM
 			again++
 		case e.State != Assigned || e.Owner != first.Owner || !hasSandbox:
 			return false, ErrNotHeld
-		case e.Sticky || e.Pinning || len(e.Others) > 0 || l.busy[addr]:
+		case e.Sticky || e.Pinning || len(e.Others) > 0 || l.stock.isReserved(addr):
 			return false, nil
 		}
 	}
 	if again == len(addrs) {
 		return true, nil
 	}
-	for addr, e := range l.entries {
+	for addr, e := range l.journal.entries {
 		if e.Owner != first.Owner || e.State != Assigned {
 			continue
 		}
@@ -111,7 +100,7 @@ func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, hostM
 			e.Container = ""
 			l.startCoolDown(&e, l.coolDown)
 		}
-		l.setJournalEntry(e)
+		l.journal.set(e)
 	}
 	return true, nil
 }
@@ -140,12 +129,25 @@ func (f Foreign) String() string {
 }
 
 // syncExternalHostPins pins each of this node's addresses that an external host uses to that host. It also
-// removes the pins of conflicts that have ended.
+// removes the pins of conflicts that have ended or changed.
 func (l *Lessee) syncExternalHostPins(ctx context.Context) error {
-	missing, outdated := l.diffExternalHostPins()
+	var missing, outdated []Pin
+	l.mu.Lock()
+	for addr, e := range l.journal.entries {
+		if _, pinned := l.cache.pinAt(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.cache.isLeased(addr) {
+			missing = append(missing, Pin{Addr: addr, Identity: l.externalHostIdentity(&e)})
+		}
+	}
+	for _, p := range l.cache.pinsOfKind(HolderExternalHost) {
+		if e := l.journal.entries[p.Addr]; !e.InConflict() || p.Identity != l.externalHostIdentity(&e) {
+			outdated = append(outdated, p)
+		}
+	}
+	l.mu.Unlock()
+	slices.SortFunc(missing, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
 	errs := []error{l.removePins(ctx, outdated)}
 	for _, p := range missing {
-		errs = append(errs, l.updateBlock(ctx, BlockOf(p.Addr), func(b *Block) error {
+		errs = append(errs, l.blocks.update(ctx, BlockOf(p.Addr), func(b *Block) error {
 			if b.LeasedTo(l.node.UID).Has(Offset(p.Addr)) {
 				b.Hold(p.Addr, p.Identity)
 			}
@@ -153,25 +155,6 @@ func (l *Lessee) syncExternalHostPins(ctx context.Context) error {
 		}))
 	}
 	return errors.Join(errs...)
-}
-
-// diffExternalHostPins compares the conflicts in the journal with the pins for external hosts. It returns the
-// pins that are missing, and the pins whose conflict has ended or changed.
-func (l *Lessee) diffExternalHostPins() (missing, outdated []Pin) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for addr, e := range l.entries {
-		if _, pinned := l.cachedPin(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.isLeasedToThisNode(addr) {
-			missing = append(missing, Pin{Addr: addr, Identity: l.externalHostIdentity(&e)})
-		}
-	}
-	slices.SortFunc(missing, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
-	for _, p := range l.pinsOfKind(HolderExternalHost) {
-		if e := l.entries[p.Addr]; !e.InConflict() || p.Identity != l.externalHostIdentity(&e) {
-			outdated = append(outdated, p)
-		}
-	}
-	return missing, outdated
 }
 
 func (l *Lessee) externalHostIdentity(e *Entry) Identity {

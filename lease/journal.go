@@ -1,182 +1,11 @@
 package lease
 
 import (
-	"cmp"
-	"encoding/json"
-	"maps"
+	"fmt"
 	"net/netip"
-	"time"
+	"slices"
+	"sync"
 )
-
-// State is the state of an address that the node leases. An address without a journal entry is free, unless
-// it is pinned: it then counts as Retained.
-//
-// [Entry.Phase] divides the states further.
-type State string
-
-const (
-	// Assigned means that a pod has the address.
-	Assigned State = "assigned"
-	// Placing means that the address is being pinned to a StatefulSet pod's name or a virtual machine for the
-	// first time. The writes of the pin and the SpiderEndpoint may be unsent, or in flight.
-	Placing State = "placing"
-	// Retained means that no sandbox has the address, but it stays pinned for the next pod.
-	Retained State = "retained"
-	// Cooling means that the address is in its cool-down between two pods ([Lessee.FreeAt]).
-	Cooling State = "cooling"
-	// Yielding means that an update which ends the lease may be in flight. The address is not used until the
-	// outcome of that update is known.
-	Yielding State = "yielding"
-)
-
-// Owner is one interface of one pod. The same owner always gets the same
-// addresses.
-type Owner struct {
-	PodUID    string `json:"podUID"`
-	Interface string `json:"interface"`
-}
-
-// Entry is the journal's record of one leased address.
-type Entry struct {
-	Addr  netip.Addr `json:"addr"`
-	State State      `json:"state"`
-	// Since is when the state began, by the node's wall clock. For a Cooling address it is Until minus the
-	// normal cool-down, because earlier releases of Holdfast compute the end of the cool-down from Since.
-	Since time.Time `json:"since"`
-	// Began and Until are when the cool-down of a Cooling address begins and ends. They are zero in all other
-	// states, and in entries that an earlier release has written.
-	Began time.Time `json:"began,omitzero"`
-	Until time.Time `json:"until,omitzero"`
-	// Ended is when the latest DEL came for an earlier sandbox that had this address.
-	Ended time.Time `json:"ended,omitzero"`
-	// Owner, Container (the sandbox), Namespace and Pod identify the pod that
-	// has the address or, if it is Cooling or Retained, had it last. Network is
-	// the name of the CNI network.
-	Owner     Owner  `json:"owner"`
-	Container string `json:"container,omitempty"`
-	Namespace string `json:"namespace,omitempty"`
-	Pod       string `json:"pod,omitempty"`
-	Network   string `json:"network,omitempty"`
-	// Others are the container IDs of the pod's other sandboxes that have asked for the address and have not
-	// released it: earlier sandboxes, or sandboxes whose ADD came late.
-	Others []string `json:"others,omitempty"`
-	// Netns maps the container IDs in Container and Others to their network namespaces, as far as the caller
-	// could see them ([Request.Netns]). For a Cooling or Retained address it covers all sandboxes that had
-	// the address last.
-	Netns map[string]string `json:"netns,omitempty"`
-	// Sticky is set if the address is pinned to a StatefulSet pod's name or a virtual machine
-	// ([Entry.Identity]).
-	Sticky bool `json:"sticky,omitempty"`
-	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
-	// yet.
-	Ahead bool `json:"ahead,omitempty"`
-	// Evicted is set if [Lessee.Evict] has given the address up. An earlier release ignores it, and retains the address again.
-	Evicted bool `json:"evicted,omitempty"`
-	// Unsearched is set for a Cooling address that a sandbox may have which the journal does not know. It cools down
-	// until [Lessee.Search] has not found it.
-	Unsearched bool `json:"unsearched,omitempty"`
-	// Pinning is set while [Lessee.Adopt] pins the address to the name of its pod. The pin may or may not
-	// exist yet.
-	Pinning bool `json:"pinning,omitempty"`
-	// Moved is set while an assigned address is no longer leased to this node: the pod's successor runs on
-	// another node, which has taken the lease over.
-	Moved bool `json:"moved,omitempty"`
-	// Kind is the kind of object that owns the address, such as a virtual machine, and is empty for a
-	// StatefulSet's pod. If Kind is set, Pod holds the object's name and Bearer holds the pod's name
-	// ([Entry.PodName]).
-	Kind   string `json:"kind,omitempty"`
-	Bearer string `json:"bearer,omitempty"`
-	// EndsWith is the object whose deletion ends the SpiderEndpoint: a copy of [Endpoint.EndsWith].
-	EndsWith Reference `json:"endsWith,omitzero"`
-	// OwnerKind and OwnerName name the pod's top-level owner, for the log ([Request.OwnerKind]). They are empty
-	// if the agent that wrote the entry did not record them.
-	OwnerKind string `json:"ownerKind,omitempty"`
-	OwnerName string `json:"ownerName,omitempty"`
-	// Together is the number of addresses that the ADD for this interface returned, this address included. It
-	// is 0 before the first ADD. It is also 0 if the agent that wrote the entry did not record the number.
-	Together int `json:"together,omitempty"`
-	// UsedBy is the MAC address of the external host that uses the
-	// address ([Entry.InConflict]), if it is known.
-	UsedBy string `json:"usedBy,omitempty"`
-	// Detail holds the pool, gateway, routes and whatever else an ADD returns with the address. This package
-	// stores it for the caller and does not read it. See [Entry.PoolKnown].
-	Detail json.RawMessage `json:"detail,omitempty"`
-}
-
-// Identity returns the owner of the address's pin, such as a StatefulSet pod's name. The pin exists only if
-// Sticky is set.
-func (e *Entry) Identity() Identity {
-	return Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: e.Owner.Interface, Kind: e.Kind}
-}
-
-// BelongsToVirtualMachine reports whether the entry belongs to a virtual machine, or to another object whose
-// name differs from the names of its pods.
-func (e *Entry) BelongsToVirtualMachine() bool { return e.Kind != "" }
-
-// PodName returns the name of the pod that has or had the address. If the address belongs to an object such
-// as a virtual machine, and the pod is not known, PodName returns the object's name.
-func (e *Entry) PodName() string { return cmp.Or(e.Bearer, e.Pod) }
-
-// SandboxUnknown reports whether the address was in use when the journal was lost ([UnknownSandbox]). Such an
-// address is released when its pod ends, and not by a DEL.
-func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
-
-// PoolKnown reports whether the entry stores the pool, gateway and routes of the address ([Entry.Detail]). An
-// ADD cannot be answered without them.
-func (e *Entry) PoolKnown() bool { return e.Detail != nil }
-
-// isRebuiltWithoutPool reports whether a rebuilt journal has an address, but no record of its pool.
-func (e *Entry) isRebuiltWithoutPool() bool { return e.SandboxUnknown() && !e.PoolKnown() }
-
-// mayBeCopy reports whether no pin confirms such an address either. It may come from the network status that a pod was
-// restored with.
-func (e *Entry) mayBeCopy() bool { return e.isRebuiltWithoutPool() && !e.Sticky }
-
-// UnknownSandbox stands for the sandbox of an address that was in use when the
-// journal was lost. It is not a valid container ID (CNI spec, "Parameters").
-const UnknownSandbox = "?"
-
-// isContainerID reports whether an entry's Container names a sandbox.
-func isContainerID(container string) bool { return container != "" && container != UnknownSandbox }
-
-// sandboxesExcept returns the container IDs of the sandboxes that have the address, except container.
-func (e *Entry) sandboxesExcept(container string) []string {
-	var others []string
-	for _, c := range append([]string{e.Container}, e.Others...) {
-		if c != "" && c != container {
-			others = append(others, c)
-		}
-	}
-	return others
-}
-
-// Sandboxes returns the sandboxes that have the address.
-func (e *Entry) Sandboxes() []string { return e.sandboxesExcept("") }
-
-// netnsOf returns the entries of Netns for the given sandboxes, or nil if there are none.
-func (e *Entry) netnsOf(sandboxes []string) map[string]string {
-	var of map[string]string
-	for _, c := range sandboxes {
-		if netns, ok := e.Netns[c]; ok {
-			of = withNetns(of, c, netns)
-		}
-	}
-	return of
-}
-
-// withNetns returns a copy of m with the network namespace of one more sandbox. Copies of an Entry share its
-// Netns map, so the map is never changed in place.
-func withNetns(m map[string]string, container, netns string) map[string]string {
-	if netns == "" {
-		return m
-	}
-	m = maps.Clone(m)
-	if m == nil {
-		m = map[string]string{}
-	}
-	m[container] = netns
-	return m
-}
 
 // Disk stores the journal. The real implementation is a bbolt file; the fake in leasetest can lose writes
 // that were not synced.
@@ -187,4 +16,134 @@ type Disk interface {
 	// change is durable. After an error, either the whole change or none of it is stored. Write may be called
 	// from many goroutines.
 	Write(puts []Entry, drops []netip.Addr) error
+}
+
+// journal is the table of this node's entries: in memory, and a moment later on disk.
+//
+//   - An address whose entry on disk may differ from that in memory is dirty, or part of the running write. So
+//     entries may be read directly, but changes only by set and drop.
+//   - Writes never overlap, so an older state of an address never replaces a newer one.
+//   - Whoever returns a result that depends on a change calls flush first.
+//
+// mu guards all fields below it, and is not held during a write.
+type journal struct {
+	disk Disk
+
+	mu      *sync.Mutex
+	entries map[netip.Addr]Entry
+	dirty   map[netip.Addr]bool
+	// next is the write that has not begun yet, and that new callers join. running is the write in progress.
+	next, running *sharedJournalWrite
+}
+
+// sharedJournalWrite is one write to disk, shared by all callers that wait for it.
+type sharedJournalWrite struct {
+	done chan struct{}
+	err  error
+}
+
+func loadJournal(mu *sync.Mutex, disk Disk) (*journal, error) {
+	entries, err := disk.Load()
+	if err != nil {
+		return nil, fmt.Errorf("load the journal: %w", err)
+	}
+	j := &journal{disk: disk, mu: mu, entries: map[netip.Addr]Entry{}, dirty: map[netip.Addr]bool{}}
+	for _, e := range entries {
+		j.entries[e.Addr] = e
+	}
+	return j, nil
+}
+
+// set stores an entry in memory. The caller holds mu.
+func (j *journal) set(e Entry) {
+	j.entries[e.Addr] = e
+	j.dirty[e.Addr] = true
+}
+
+// drop removes an entry in memory: the address is free, or no longer leased to this node. The caller holds mu.
+func (j *journal) drop(addr netip.Addr) {
+	delete(j.entries, addr)
+	j.dirty[addr] = true
+}
+
+// get returns the entry of an address, or the zero Entry.
+func (j *journal) get(addr netip.Addr) Entry {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.entries[addr]
+}
+
+// where returns the entries that match, sorted by address. match runs with mu held.
+func (j *journal) where(match func(*Entry) bool) (matching []Entry) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var e Entry // Declaring e outside the loop costs one allocation, and not one for each entry.
+	for _, e = range j.entries {
+		if match(&e) {
+			matching = append(matching, e)
+		}
+	}
+	slices.SortFunc(matching, compareByAddr)
+	return matching
+}
+
+func compareByAddr(x, y Entry) int { return x.Addr.Compare(y.Addr) }
+
+// blocksOf returns the blocks of entries that are sorted by address, in order.
+func blocksOf(entries []Entry) (blocks []netip.Prefix) {
+	for _, e := range entries {
+		blocks = append(blocks, BlockOf(e.Addr))
+	}
+	return slices.Compact(blocks)
+}
+
+// flush returns when all changes that were made before the call are on disk. Callers that arrive during a
+// write share the next write. If a write fails, the next write repeats its changes.
+func (j *journal) flush() error {
+	j.mu.Lock()
+	if shared := j.next; shared != nil {
+		j.mu.Unlock()
+		<-shared.done
+		return shared.err
+	}
+	f, before := &sharedJournalWrite{done: make(chan struct{})}, j.running
+	j.next = f
+	j.mu.Unlock()
+	if before != nil {
+		<-before.done
+	}
+
+	j.mu.Lock()
+	j.next, j.running = nil, f
+	var puts []Entry
+	var drops []netip.Addr
+	for addr := range j.dirty {
+		if e, ok := j.entries[addr]; ok {
+			puts = append(puts, e)
+		} else {
+			drops = append(drops, addr)
+		}
+	}
+	clear(j.dirty)
+	j.mu.Unlock()
+
+	if len(puts)+len(drops) > 0 {
+		if err := j.disk.Write(puts, drops); err != nil {
+			f.err = fmt.Errorf("write the journal: %w", err)
+		}
+	}
+
+	j.mu.Lock()
+	if f.err != nil {
+		for _, e := range puts {
+			j.dirty[e.Addr] = true
+		}
+		for _, addr := range drops {
+			j.dirty[addr] = true
+		}
+	}
+	j.running = nil
+	j.mu.Unlock()
+	close(f.done)
+	return f.err
 }

@@ -47,35 +47,24 @@ type Lessee struct {
 	// searches is [Config].Searches.
 	searches bool
 
-	// mu guards all fields below, except the key locks and yieldLock.
+	// mu guards the two fields below. journal, cache, stock and blocks share it, so that one step can decide by an
+	// entry, its block and its reservation together. The other parts have locks of their own. No part knows the Lessee.
 	mu sync.Mutex
 	// started is set when the leases of this node are known. Before that, only requests that the journal can
-	// answer succeed. startVersion is the resourceVersion at which the leases were read.
-	started      bool
-	startVersion string
+	// answer succeed.
+	started bool
 	// trustedUntil is the time until which the node may assign new addresses without contact to the API
 	// server. See [Lessee.Trust].
 	trustedUntil time.Time
 
-	entries        map[netip.Addr]Entry
-	journal        journalWriter
-	blocks         map[netip.Prefix]cachedBlock
-	pendingChanges map[netip.Prefix][]*queuedBlockChange
-	// busy holds the addresses that a call is about to assign. Other calls neither pick nor free them.
-	busy map[netip.Addr]bool
-	// freedAt records when each address became free. The address that has been free the longest is picked
-	// first.
-	freedAt      map[netip.Addr]time.Time
-	search       freeBlockSearch
-	queue        addressWaitQueue
-	placements   pinningCacheAndLocks
-	changeCounts Changes
-
-	// identityLocks serializes the calls for each pod name or virtual machine.
-	identityLocks keyLock[Identity]
-	// adoptionLocks has a lock for each pod name or virtual machine whose pins Adopt writes or Tidy checks.
-	// No ADD waits for these locks.
-	adoptionLocks keyLock[Identity]
+	journal    *journal
+	cache      *blockCache
+	stock      *stock
+	blocks     *blockStore
+	claims     *claimer
+	waiters    *waitQueue
+	endpoints  endpointCache
+	identities identityLocks
 	// yieldLock is a semaphore that lets one call of finishYields run at a time.
 	yieldLock chan struct{}
 }
@@ -96,25 +85,26 @@ type Config struct {
 // New returns a Lessee with the entries of the journal. It can answer for pods in
 // the journal at once, and for new ones after [Lessee.Start].
 func New(c Config) (*Lessee, error) {
-	entries, err := c.Disk.Load()
-	if err != nil {
-		return nil, fmt.Errorf("load the journal: %w", err)
-	}
 	l := &Lessee{
 		node: c.Node, cluster: c.Cluster, now: c.Now, coolDown: c.CoolDown, searches: c.Searches,
-		entries:        map[netip.Addr]Entry{},
-		journal:        journalWriter{disk: c.Disk, dirty: map[netip.Addr]bool{}},
-		blocks:         map[netip.Prefix]cachedBlock{},
-		pendingChanges: map[netip.Prefix][]*queuedBlockChange{},
-		busy:           map[netip.Addr]bool{},
-		freedAt:        map[netip.Addr]time.Time{},
-		search:         newFreeBlockSearch(),
-		queue:          addressWaitQueue{freed: make(chan struct{})},
-		placements:     pinningCacheAndLocks{endpoints: map[string]Endpoint{}},
-		yieldLock:      make(chan struct{}, 1),
+		cache:     &blockCache{nodeUID: c.Node.UID, blocks: map[netip.Prefix]cachedBlock{}},
+		waiters:   newWaitQueue(),
+		endpoints: endpointCache{cluster: c.Cluster, byPodUID: map[string]Endpoint{}},
+		yieldLock: make(chan struct{}, 1),
 	}
-	for _, e := range entries {
-		l.entries[e.Addr] = e
+	var err error
+	if l.journal, err = loadJournal(&l.mu, c.Disk); err != nil {
+		return nil, err
+	}
+	l.stock = &stock{
+		waiters: l.waiters, mu: &l.mu, journal: l.journal, cache: l.cache,
+		reserved: map[netip.Addr]bool{}, freedAt: map[netip.Addr]time.Time{},
+	}
+	l.blocks = &blockStore{cluster: c.Cluster, waiters: l.waiters, mu: &l.mu, cache: l.cache, queued: map[netip.Prefix][]*queuedBlockChange{}}
+	l.claims = &claimer{
+		node: c.Node, cluster: c.Cluster, now: c.Now, blocks: l.blocks, stock: l.stock, waiters: l.waiters,
+		inFlight: map[sharedClaimKey]*claimInFlight{}, full: map[poolAndBlockKey]fullBlock{},
+		cursors: map[string]uint64{}, listedAt: map[string]time.Time{},
 	}
 	return l, nil
 }
@@ -285,7 +275,7 @@ func (l *Lessee) Ready() error {
 // Acquire fails with [*ExhaustedError], [*TakenError], [ErrSearching], [ErrNotStarted], [ErrCutOff], or an
 // error from [Cluster] or [Disk]. The call may be retried after any error except [ErrInvalid].
 func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.validateAndLockIdentity(ctx, &r)
+	done, err := l.identities.validateAndLock(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -294,7 +284,7 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	got, missing := l.reserveOwnedAddrs(&r, r.Families, !r.Sticky)
-	defer l.unreserveAddrs(got)
+	defer l.stock.unreserveAll(got)
 	if len(missing) > 0 {
 		if err := l.Ready(); err != nil {
 			return nil, err
@@ -310,7 +300,7 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer l.unreserveAddrs(picked)
+	defer l.stock.unreserveAll(picked)
 	for _, e := range picked {
 		if r.HeldFor != (Identity{}) {
 			break // The pin keeps the address for the pod's successors too.
@@ -340,13 +330,13 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, nil
 	}
 	l.fillIdentityFromJournal(&r)
-	done, err := l.lockIdentity(ctx, r.identity())
+	done, err := l.identities.lock(ctx, r.identity())
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	got := l.reserveAllJournaledAddrs(&r)
-	defer l.unreserveAddrs(got)
+	defer l.stock.unreserveAll(got)
 	if len(got) == 0 {
 		return nil, nil
 	}
@@ -363,7 +353,7 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		if e.Owner == r.Owner && e.BelongsToVirtualMachine() {
 			r.Pod, r.Kind, r.Bearer = e.Pod, e.Kind, e.Bearer
 			return
@@ -376,7 +366,7 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		if e.Owner == r.Owner {
 			got = append(got, l.setAsideIfUnfit(r, e))
 		}
@@ -392,7 +382,7 @@ func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 		return nil
 	}
 	for _, e := range got {
-		l.busy[e.Addr] = true
+		l.stock.reserve(e.Addr)
 	}
 	return got
 }
@@ -401,31 +391,6 @@ func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 // interface or in another network than the request names.
 func (r *Request) isRetainedForOtherAttachment(e *Entry) bool {
 	return e.State == Retained && r.matchLevelOf(e.asMatchCandidate()) != SamePlace
-}
-
-// validateAndLockIdentity calls lockIdentity for a request that may get new addresses. If the addresses are to be
-// pinned, it first rejects names that a pin cannot store. The journal entry of such a request could never be
-// reconciled with its block.
-func (l *Lessee) validateAndLockIdentity(ctx context.Context, r *Request) (done func(), err error) {
-	if r.Sticky {
-		if err := r.identity().Validate(); err != nil {
-			return nil, err
-		}
-	}
-	return l.lockIdentity(ctx, r.identity())
-}
-
-// lockIdentity waits until no other call is in progress for the same pod name or virtual machine. The lock
-// covers all of its interfaces and pods. The caller calls done to unlock.
-func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), err error) {
-	// If the container runtime has cancelled the ADD, its DEL may have come already.
-	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("the request for the addresses of %s has ended: %w", id, err)
-	}
-	if done, err = l.identityLocks.lock(ctx, id.withoutInterface()); err != nil {
-		return nil, fmt.Errorf("an earlier request for %s is still under way: %w", id, err)
-	}
-	return done, nil
 }
 
 // reserveOwnedAddrs returns the addresses that the journal has for the request's pod and interface, and the pools
@@ -444,7 +409,7 @@ func (l *Lessee) reserveOwnedAddrs(r *Request, families [][]Pool, withCopies boo
 			e.Detail = pools[i].Detail(e.Addr)
 		}
 		if ok {
-			l.busy[e.Addr] = true
+			l.stock.reserve(e.Addr)
 			got = append(got, e)
 		} else {
 			missing = append(missing, pools)
@@ -457,7 +422,7 @@ func (l *Lessee) reserveOwnedAddrs(r *Request, families [][]Pool, withCopies boo
 // prefers an address in use to an address that an earlier sandbox released and that is cooling down. If the
 // pools have changed, several addresses may be cooling down, and the latest wins. The caller holds l.mu.
 func (l *Lessee) bestEntryForRequest(r *Request, pools []Pool, withCopies bool) (best Entry, ok bool) {
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		if !l.canEntryAnswerRequest(&e, r, pools) || e.mayBeCopy() && !withCopies {
 			continue
 		}
@@ -485,7 +450,7 @@ func (l *Lessee) canEntryAnswerRequest(e *Entry, r *Request, pools []Pool) bool 
 	case e.isRebuiltWithoutPool() && !(slices.Contains(r.Chosen, e.Addr) && anyPoolContains(pools, e.Addr)):
 		return false // An ADD cannot return an address of an unknown pool, unless the request names the pool.
 	case e.State == Cooling:
-		_, pinned := l.cachedPin(e.Addr) // A cooling address may be pinned after a restore of etcd.
+		_, pinned := l.cache.pinAt(e.Addr) // A cooling address may be pinned after a restore of etcd.
 		return !pinned && e.Sticky == r.Sticky && anyPoolContains(pools, e.Addr) && r.allowsAddr(e.Addr)
 	case e.Prepared() && r.OnlyChosen && !r.allowsAddr(e.Addr):
 		return false
@@ -501,7 +466,7 @@ func (l *Lessee) hasLeaseMoved(e *Entry) bool {
 	if !l.started {
 		return e.Moved
 	}
-	return !l.isLeasedToThisNode(e.Addr)
+	return !l.cache.isLeased(e.Addr)
 }
 
 // reuseRankOfEntry ranks the journal entries of one pod interface by state. An address in use has the lowest rank
@@ -529,7 +494,7 @@ func (l *Lessee) assignAddrs(r *Request, entries []Entry) ([]Entry, error) {
 		if r.Container != "" {
 			a.Together = len(entries)
 		}
-		old, ok := l.entries[e.Addr]
+		old, ok := l.journal.entries[e.Addr]
 		a.Ended = old.Ended
 		if r.Container == "" {
 			a.Network = old.Network // The ADD compares this network with its own.
@@ -559,40 +524,25 @@ func (l *Lessee) assignAddrs(r *Request, entries []Entry) ([]Entry, error) {
 		a.Ahead = a.Prepared() && placedAhead
 		entries[i] = a
 		if !ok || !sameEntry(&old, &a) {
-			l.setJournalEntry(a)
+			l.journal.set(a)
 		}
 	}
 	if r.Container != "" && r.Sticky {
-		l.takeBackUnusedPreparedAddrs(r.Owner)
+		for _, e := range l.journal.entries {
+			if e.Owner == r.Owner && e.Prepared() {
+				l.takeBackPreparedAddr(e) // The ADD has not asked for it.
+			}
+		}
 	}
 	l.mu.Unlock()
 	slices.SortFunc(entries, compareByAddr)
-	return entries, l.flushJournal()
-}
-
-// takeBackUnusedPreparedAddrs takes back the addresses that [Lessee.Prepare] assigned to a pod's interface,
-// and that the ADD did not ask for ([Lessee.takeBackPreparedAddr]). The caller holds l.mu.
-func (l *Lessee) takeBackUnusedPreparedAddrs(owner Owner) {
-	for _, e := range l.entries {
-		if e.Owner == owner && e.Prepared() {
-			l.takeBackPreparedAddr(e)
-		}
-	}
+	return entries, l.journal.flush()
 }
 
 func sameEntry(x, y *Entry) bool {
 	return x.State == y.State && x.Owner == y.Owner && x.Container == y.Container &&
 		slices.Equal(x.Others, y.Others) && maps.Equal(x.Netns, y.Netns) &&
 		x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
-}
-
-// unreserveAddrs removes the entries' addresses from l.busy, so that other calls may pick or free them again.
-func (l *Lessee) unreserveAddrs(entries []Entry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range entries {
-		delete(l.busy, e.Addr)
-	}
 }
 
 // Sandbox identifies one interface in one sandbox of a pod.
@@ -646,7 +596,7 @@ func (l *Lessee) ReleasePod(uid string) ([]Entry, error) {
 func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(e *Entry, container string) bool) ([]Entry, error) {
 	l.mu.Lock()
 	var released []Entry
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		isHeld := e.State == Assigned || e.State == Placing
 		if !isHeld || e.GivenUp() {
 			continue
@@ -658,11 +608,10 @@ func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(
 		}
 		if len(left) > 0 {
 			e.Container, e.Others, e.Netns, e.Ended = left[0], left[1:], e.netnsOf(left), l.now()
-			l.setJournalEntry(e)
+			l.journal.set(e)
 			continue
 		}
-		// A later sandbox of the pod may be about to get the address. The address is then reserved in l.busy,
-		// so no other pod gets it.
+		// A later sandbox of the pod may be about to get the address. The address is then reserved, so no other pod gets it.
 		released = append(released, e)
 		if len(e.Netns) < len(sandboxes) || l.now().Sub(e.Ended) < l.coolDown {
 			// The cool-down must not end early: the network namespace is unknown for one of these sandboxes,
@@ -684,34 +633,23 @@ func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(
 			l.startCoolDown(&e, max(minCoolDown, l.coolDown))
 			e.Unsearched = l.searches && slices.Contains(sandboxes, UnknownSandbox)
 		}
-		l.setJournalEntry(e)
+		l.journal.set(e)
 	}
 	l.mu.Unlock()
 	slices.SortFunc(released, compareByAddr)
-	return released, l.flushJournal()
+	return released, l.journal.flush()
 }
 
 // Entries returns all journal entries, sorted by address.
 func (l *Lessee) Entries() []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.SortedFunc(maps.Values(l.entries), compareByAddr)
+	return slices.SortedFunc(maps.Values(l.journal.entries), compareByAddr)
 }
 
 // Where returns the entries that match, sorted by address, without copying the others. match runs under the
 // lessee's lock, so it must not call the lessee.
-func (l *Lessee) Where(match func(*Entry) bool) (matching []Entry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var e Entry // Declaring e outside the loop costs one allocation, and not one for each entry.
-	for _, e = range l.entries {
-		if match(&e) {
-			matching = append(matching, e)
-		}
-	}
-	slices.SortFunc(matching, compareByAddr)
-	return matching
-}
+func (l *Lessee) Where(match func(*Entry) bool) (matching []Entry) { return l.journal.where(match) }
 
 // OfPod returns the entries of the pod with this UID, sorted by address.
 func (l *Lessee) OfPod(uid string) []Entry {
@@ -722,7 +660,7 @@ func (l *Lessee) OfPod(uid string) []Entry {
 func (l *Lessee) Used(p Pool) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for addr := range l.entries {
+	for addr := range l.journal.entries {
 		if p.Ranges.Contains(addr) {
 			n++
 		}
@@ -730,13 +668,9 @@ func (l *Lessee) Used(p Pool) (n int) {
 	return n
 }
 
-func compareByAddr(x, y Entry) int { return x.Addr.Compare(y.Addr) }
-
 // Has reports whether the journal assigns the address to the sandbox.
 func (l *Lessee) Has(s Sandbox, addr netip.Addr) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	e, ok := l.entries[addr]
+	e := l.journal.get(addr)
 	hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
-	return ok && e.State == Assigned && e.Owner.Interface == s.Owner.Interface && hasSandbox
+	return e.State == Assigned && e.Owner.Interface == s.Owner.Interface && hasSandbox
 }

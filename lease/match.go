@@ -65,7 +65,7 @@ func (r *Request) matchLevelOf(k Kept) Match {
 // isOnOtherInterface reports whether the request's pod has addr on an interface other than the requested one.
 // The caller holds l.mu.
 func (l *Lessee) isOnOtherInterface(r *Request, addr netip.Addr) bool {
-	e := l.entries[addr]
+	e := l.journal.entries[addr]
 	return e.InUse() && e.Owner.PodUID == r.Owner.PodUID && e.Owner != r.Owner
 }
 
@@ -101,7 +101,7 @@ func (a *EndpointAddress) SamePlace(b EndpointAddress) bool {
 // for the request's pod, the journal entry is the more recent source. Otherwise the SpiderEndpoint's data is
 // returned. The caller holds l.mu.
 func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
-	if e := l.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isLeasedToThisNode(a.Addr) {
+	if e := l.journal.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.cache.isLeased(a.Addr) {
 		return e.asMatchCandidate()
 	}
 	return a.asMatchCandidate()
@@ -118,7 +118,7 @@ func (l *Lessee) isTie(r *Request, ep *Endpoint, pools []Pool, match Match) bool
 	equals := l.matchingAddrs(r, ep.Addresses, pools, match)
 	var first, last Entry
 	for _, a := range equals {
-		if e := l.entries[a.Addr]; e.Sticky && e.Identity().Same(r.identity()) && !e.Prepared() {
+		if e := l.journal.entries[a.Addr]; e.Sticky && e.Identity().Same(r.identity()) && !e.Prepared() {
 			if !first.Addr.IsValid() {
 				first = e
 			}
@@ -144,13 +144,13 @@ func (l *Lessee) matchingAddrs(r *Request, list []EndpointAddress, pools []Pool,
 func (l *Lessee) refreshDisputedLeases(ctx context.Context, r *Request, ep *Endpoint, pools []Pool) error {
 	l.mu.Lock()
 	disputed := slices.DeleteFunc(slices.Clone(ep.Addresses), func(a EndpointAddress) bool {
-		e := l.entries[a.Addr]
+		e := l.journal.entries[a.Addr]
 		return !isFamilyOfPools(pools, a.Addr) || e.State != Retained || e.Owner.PodUID == ep.PodUID ||
 			r.matchLevelOf(l.lastUseOfAddr(r, &a)) == r.matchLevelOf(a.asMatchCandidate())
 	})
 	l.mu.Unlock()
 	for _, a := range disputed {
-		if _, err := l.readBlock(ctx, BlockOf(a.Addr)); err != nil {
+		if _, err := l.blocks.read(ctx, BlockOf(a.Addr)); err != nil {
 			return err
 		}
 	}
@@ -168,13 +168,13 @@ func (r *Request) mustKeep(a *EndpointAddress) error {
 
 // checkNoRequiredAddrIsReplaced fails if a new address of these families would replace one that the pod must keep.
 func (l *Lessee) checkNoRequiredAddrIsReplaced(ctx context.Context, r *Request, families [][]Pool) error {
-	ep, err := l.fetchEndpoint(ctx, r)
+	ep, err := l.endpoints.fetch(ctx, r)
 	for _, a := range ep.Addresses {
 		refusal := r.mustKeep(&a)
 		if refusal == nil || !slices.ContainsFunc(families, func(pools []Pool) bool { return isFamilyOfPools(pools, a.Addr) }) {
 			continue
 		}
-		b, err := l.readBlock(ctx, BlockOf(a.Addr))
+		b, err := l.blocks.read(ctx, BlockOf(a.Addr))
 		if err != nil {
 			return err
 		}

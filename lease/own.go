@@ -17,7 +17,16 @@ func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
 	if err := l.Ready(); err != nil {
 		return err
 	}
-	kept, outdated := l.diffNodePins(own)
+	l.mu.Lock()
+	pins := l.cache.pinsOfKind(HolderNode)
+	l.mu.Unlock()
+	kept := map[netip.Addr]bool{}
+	var outdated []Pin
+	for _, p := range pins {
+		if kept[p.Addr] = p.Identity == l.nodeIdentity(own[p.Addr]); !kept[p.Addr] {
+			outdated = append(outdated, p)
+		}
+	}
 	errs := []error{l.removePins(ctx, outdated)}
 	for _, addr := range slices.SortedFunc(maps.Keys(own), netip.Addr.Compare) {
 		if !kept[addr] {
@@ -25,36 +34,6 @@ func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// diffNodePins compares the pins of [HolderNode] with own, the addresses on this node's interfaces. It returns
-// the addresses that are pinned correctly, and the pins whose interface no longer has the address.
-func (l *Lessee) diffNodePins(own map[netip.Addr]string) (kept map[netip.Addr]bool, outdated []Pin) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	kept = map[netip.Addr]bool{}
-	for _, p := range l.pinsOfKind(HolderNode) {
-		if p.Identity == l.nodeIdentity(own[p.Addr]) {
-			kept[p.Addr] = true
-		} else {
-			outdated = append(outdated, p)
-		}
-	}
-	return kept, outdated
-}
-
-// pinsOfKind returns the pins of a kind on addresses that this node leases, in the order of the addresses.
-// The caller holds l.mu.
-func (l *Lessee) pinsOfKind(kind HolderKind) (pins []Pin) {
-	for _, v := range l.blocks {
-		for _, p := range v.block.Pins {
-			if p.Holder().Kind == kind && l.isLeasedToThisNode(p.Addr) {
-				pins = append(pins, p)
-			}
-		}
-	}
-	slices.SortFunc(pins, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
-	return pins
 }
 
 func (l *Lessee) nodeIdentity(ifname string) Identity {
@@ -66,7 +45,7 @@ func (l *Lessee) nodeIdentity(ifname string) Identity {
 func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
 	id := l.nodeIdentity(ifname)
 	r := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
-	if !l.reserveAddrIfFree(addr) {
+	if !l.stock.reserveIfFree(addr) {
 		err := l.claimStaticAddr(ctx, &r, addr)
 		if taken, ok := errors.AsType[*TakenError](err); ok {
 			err = l.overruleRequest(ctx, taken)
@@ -75,10 +54,10 @@ func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname str
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 		}
 	}
-	defer l.unreserveAddrs([]Entry{{Addr: addr}})
+	defer l.stock.unreserve(addr)
 	err := l.removeWaitingPodPin(ctx, &r, addr)
 	if err == nil {
-		err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.nodeIdentity(ifname)) })
+		err = l.blocks.update(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.nodeIdentity(ifname)) })
 	}
 	if err != nil {
 		return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
@@ -94,15 +73,15 @@ func (l *Lessee) overruleRequest(ctx context.Context, taken *TakenError) (err er
 	if !id.Holder().OutlivesPod() {
 		return taken
 	}
-	if _, unused := l.reserveAddrIfUnused(addr); !unused {
+	if _, unused := l.stock.reserveIfUnused(addr); !unused {
 		return taken
 	}
 	defer func() {
 		if err != nil {
-			l.unreserveAddrs([]Entry{{Addr: addr}})
+			l.stock.unreserve(addr)
 		}
 	}()
-	b, err := l.readBlock(ctx, BlockOf(addr))
+	b, err := l.blocks.read(ctx, BlockOf(addr))
 	if err != nil {
 		return err
 	}
@@ -116,7 +95,7 @@ func (l *Lessee) overruleRequest(ctx context.Context, taken *TakenError) (err er
 	if err := next.TakeOver(l.node, addr, id); err != nil {
 		return err
 	}
-	if err := l.putBlock(ctx, &b, next); err != nil {
+	if err := l.blocks.put(ctx, &b, next); err != nil {
 		return err
 	}
 	return l.removePins(ctx, []Pin{{Addr: addr, Identity: id}})
@@ -127,15 +106,10 @@ func (l *Lessee) overruleRequest(ctx context.Context, taken *TakenError) (err er
 func (l *Lessee) removePins(ctx context.Context, pins []Pin) error {
 	var errs []error
 	for _, p := range pins {
-		errs = append(errs, l.withdrawPin(ctx, &Entry{
-			Addr: p.Addr, Namespace: p.Identity.Namespace, Pod: p.Identity.Pod, Kind: p.Identity.Kind,
-			Owner: Owner{Interface: p.Identity.Interface},
-		}))
+		errs = append(errs, l.withdrawPin(ctx, p.Addr, p.Identity))
 	}
 	if len(pins) > 0 {
-		l.mu.Lock()
-		l.notifyFreed()
-		l.mu.Unlock()
+		l.waiters.wake()
 	}
 	return errors.Join(errs...)
 }

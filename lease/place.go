@@ -14,15 +14,6 @@ import (
 // maxPinningAttempts limits the attempts to find or pin a pod's addresses when updates conflict.
 const maxPinningAttempts = 4
 
-// pinningCacheAndLocks holds the cache and locks for finding or pinning the addresses of StatefulSet pods and
-// virtual machines on this node.
-type pinningCacheAndLocks struct {
-	// endpoints caches the SpiderEndpoints that Prepare or an ADD has read, by pod UID.
-	endpoints map[string]Endpoint
-	// takeOverLocks has a lock for each block from which this node takes over addresses.
-	takeOverLocks keyLock[netip.Prefix]
-}
-
 // ErrPodMoved means that the pod of a request is not on this node, or that its name
 // belongs to a pod with another UID.
 var ErrPodMoved = errors.New("the pod is not on this node (any more)")
@@ -33,7 +24,7 @@ var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 // (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container. Prepare leaves an
 // interface alone that a sandbox has an address for, even one whose lease is gone.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
-	done, err := l.validateAndLockIdentity(ctx, &r)
+	done, err := l.identities.validateAndLock(ctx, &r)
 	if err != nil {
 		return err
 	}
@@ -42,7 +33,7 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 		return err
 	}
 	got, missing := l.reserveOwnedAddrs(&r, r.Families, true) // The ADD chooses between a copied and a kept address.
-	defer l.unreserveAddrs(got)
+	defer l.stock.unreserveAll(got)
 	isAnswered := func(e *Entry) bool { return e.Owner == r.Owner && e.Answered() }
 	if len(missing) == 0 || len(l.Where(isAnswered)) > 0 {
 		return nil
@@ -51,7 +42,7 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 		return err
 	}
 	found, _, err := l.findPinnedAddrs(ctx, &r, missing)
-	defer l.unreserveAddrs(found)
+	defer l.stock.unreserveAll(found)
 	if err == nil && r.PlaceAhead && len(got)+len(found) == 0 {
 		return l.pinAddressesBeforeAdd(ctx, r, missing)
 	}
@@ -66,17 +57,19 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 // pool and IP family. It returns nil if there are none. Use it for a StatefulSet pod whose pools cannot be
 // determined any more. The request needs no pools.
 func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.lockIdentity(ctx, r.identity())
+	done, err := l.identities.lock(ctx, r.identity())
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	if err := l.Ready(); err != nil || l.hasAddrsAwaitingAdd(r.identity()) {
+	// An address that was pinned in advance is not the pod's until an ADD has asked for it, here or on another node.
+	awaitsAdd := func(e *Entry) bool { return e.isUnrequested() && e.Identity() == r.identity() && !l.hasLeaseMoved(e) }
+	if err := l.Ready(); err != nil || len(l.Where(awaitsAdd)) > 0 {
 		return nil, err
 	}
 	r.OnlyFrom = false
 	found, left, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
-	defer l.unreserveAddrs(found)
+	defer l.stock.unreserveAll(found)
 	if err == nil && len(left) > 0 {
 		err = l.checkNoRequiredAddrIsReplaced(ctx, &r, left)
 	}
@@ -106,26 +99,21 @@ func catchAllPoolsPerFamily() [][]Pool {
 // read it again. The result may be the zero value if the journal has an address of this very pod for the interface,
 // because the call may then need no endpoint. The request needs no pools.
 func (l *Lessee) ReadEndpoint(ctx context.Context, r Request) (Endpoint, error) {
-	done, err := l.validateAndLockIdentity(ctx, &r)
+	done, err := l.identities.validateAndLock(ctx, &r)
 	if err != nil {
 		return Endpoint{}, err
 	}
 	defer done()
 	known := l.Where(func(e *Entry) bool { return e.Owner == r.Owner && (e.State == Retained || e.State == Assigned) })
 	if len(known) > 0 || l.Ready() != nil {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.placements.endpoints[r.Owner.PodUID], nil
+		ep, _ := l.endpoints.cached(r.Owner.PodUID)
+		return ep, nil
 	}
-	return l.fetchEndpoint(ctx, &r)
+	return l.endpoints.fetch(ctx, &r)
 }
 
 // Forget drops the data that Prepare has read for a pod. Call it when the pod is gone.
-func (l *Lessee) Forget(podUID string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.placements.endpoints, podUID)
-}
+func (l *Lessee) Forget(podUID string) { l.endpoints.forget(podUID) }
 
 // assignPinnedAddrs assigns addresses to the pod of a StatefulSet or virtual machine. The pod gets the addresses
 // that are already pinned for it, whichever node leases them. It gets newly pinned addresses in the remaining
@@ -136,7 +124,8 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 		var found []Entry
 		var left [][]Pool
 		found, left, err = l.findPinnedAddrs(ctx, r, missing)
-		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen && !l.hadAddrOfFamilies(r, missing) {
+		ep, _ := l.endpoints.cached(r.Owner.PodUID)
+		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen && !ep.hasAddrOfFamilies(r.Owner.Interface, missing) {
 			// A pod whose pinned addresses are all in other IP families keeps them, and gets no new ones.
 			if found, _, err = l.findPinnedAddrs(ctx, r, catchAllPoolsPerFamily()); len(found) > 0 {
 				left = nil
@@ -151,10 +140,10 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 			found = append(found, fresh...)
 		}
 		if err == nil {
-			defer l.unreserveAddrs(found)
+			defer l.stock.unreserveAll(found)
 			return l.assignAddrs(r, slices.Concat(got, found))
 		}
-		l.unreserveAddrs(found)
+		l.stock.unreserveAll(found)
 		l.Forget(r.Owner.PodUID)
 		if !errors.Is(err, ErrConflict) && !r.recoverPinMissingFromEndpoint(err, missing) {
 			return nil, err
@@ -163,13 +152,8 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry,
 	return nil, err
 }
 
-// hadAddrOfFamilies reports whether the endpoint that the request has read lists an address of these families for
-// its interface.
-func (l *Lessee) hadAddrOfFamilies(r *Request, families [][]Pool) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ep := l.placements.endpoints[r.Owner.PodUID]
-	return slices.ContainsFunc(ep.Of(r.Owner.Interface), func(a EndpointAddress) bool {
+func (e *Endpoint) hasAddrOfFamilies(ifname string, families [][]Pool) bool {
+	return slices.ContainsFunc(e.Of(ifname), func(a EndpointAddress) bool {
 		return slices.ContainsFunc(families, func(pools []Pool) bool { return isFamilyOfPools(pools, a.Addr) })
 	})
 }
@@ -184,7 +168,7 @@ func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Po
 			return found, nil, err
 		}
 		if ok && !r.mayKeepPinnedAddr(pools, e.Addr) {
-			l.unreserveAddrs([]Entry{e})
+			l.stock.unreserve(e.Addr)
 			ok = false
 		}
 		if ok {
@@ -201,7 +185,7 @@ func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Po
 // node has written that: a pod there may have got other addresses than the journal knows. The endpoint's order also
 // breaks a tie, so that every node makes the same choice until that is recorded.
 func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
-	ep, err := l.fetchEndpoint(ctx, r)
+	ep, err := l.endpoints.fetch(ctx, r)
 	if err == nil {
 		err = l.refreshDisputedLeases(ctx, r, &ep, pools)
 	}
@@ -244,7 +228,7 @@ func (l *Lessee) findRetainedAddr(ctx context.Context, r *Request, pools []Pool,
 		ok, err = l.confirmPin(ctx, r, e.Addr)
 	}
 	if err != nil || !ok {
-		l.unreserveAddrs([]Entry{e})
+		l.stock.unreserve(e.Addr)
 		return Entry{}, false, err
 	}
 	return e, true, nil
@@ -257,19 +241,19 @@ func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match Match) (Ent
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var newest Entry
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		isOwned := e.State == Retained || e.State == Assigned
 		// If the entry lacks the pool, the address is left to findPinnedAddrInEndpoint: the endpoint may have
 		// the pool.
-		if e.Sticky && e.Identity().Same(id) && isFamilyOfPools(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() &&
-			l.isLeasedToThisNode(e.Addr) && isOwned && l.isAllowedAtMatchLevel(r, e.asMatchCandidate(), match) && enteredStateLater(&e, &newest) {
+		if e.Sticky && e.Identity().Same(id) && isFamilyOfPools(pools, e.Addr) && !l.stock.isReserved(e.Addr) && e.PoolKnown() &&
+			l.cache.isLeased(e.Addr) && isOwned && l.isAllowedAtMatchLevel(r, e.asMatchCandidate(), match) && enteredStateLater(&e, &newest) {
 			newest = e
 		}
 	}
 	if !newest.Addr.IsValid() {
 		return Entry{}, false
 	}
-	l.busy[newest.Addr] = true
+	l.stock.reserve(newest.Addr)
 	return newest, true
 }
 
@@ -277,7 +261,7 @@ func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match Match) (Ent
 // rates k as exactly match. The caller holds l.mu.
 func (l *Lessee) isAllowedAtMatchLevel(r *Request, k Kept, match Match) bool {
 	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
-	e := l.entries[k.Addr]
+	e := l.journal.entries[k.Addr]
 	isOnNoInterface := e.SandboxUnknown() && r.LacksAddress != nil && r.LacksAddress(e.Owner.Interface, e.Addr)
 	isAvailable := isOnNoInterface || !l.isOnOtherInterface(r, k.Addr)
 	return isAllowed && isAvailable && r.matchLevelOf(k) == match
@@ -292,7 +276,7 @@ func enteredStateLater(x, y *Entry) bool {
 // the request's pod (invariant 3 in the package comment). confirmPin first updates the pin if it is marked as
 // releasing, or still has to record the pod ([Pin.Bearers]).
 func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
-	b, err := l.readBlock(ctx, BlockOf(addr))
+	b, err := l.blocks.read(ctx, BlockOf(addr))
 	if err != nil {
 		return false, err
 	}
@@ -307,7 +291,7 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 	if err != nil {
 		return false, err
 	}
-	err = l.updateBlock(ctx, b.prefix, func(b *Block) error {
+	err = l.blocks.update(ctx, b.prefix, func(b *Block) error {
 		if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 			return ErrNotLeased
 		}
@@ -322,7 +306,7 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 // findPinnedAddrInEndpoint looks for an address in the pod's SpiderEndpoint, and then among those that the
 // interface uses while another node has their lease. The address counts only if its block also pins it for the pod.
 func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
-	ep, err := l.fetchEndpoint(ctx, r)
+	ep, err := l.endpoints.fetch(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
@@ -356,7 +340,7 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 // movedAddrsOf returns the pinned addresses that a sandbox of the owner has, that another node leases, and that the
 // endpoint lacks. The caller holds l.mu.
 func (l *Lessee) movedAddrsOf(owner Owner, ep *Endpoint) (moved []EndpointAddress) {
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		isInUse := e.Owner == owner && e.InUse()
 		if isInUse && e.Sticky && e.PoolKnown() && l.hasLeaseMoved(&e) && !ep.Has(e.Addr) {
 			moved = append(moved, EndpointAddress{Interface: owner.Interface, Addr: e.Addr, Detail: e.Detail})
@@ -371,7 +355,7 @@ func (l *Lessee) movedAddrsOf(owner Owner, ep *Endpoint) (moved []EndpointAddres
 // but still lists the old addresses of the other interfaces. It stays so if that pod never starts.
 func (l *Lessee) isLostByMove(ctx context.Context, ep *Endpoint, r *Request, a *EndpointAddress) (bool, error) {
 	l.mu.Lock()
-	isFromHere := ep.Node == l.node.Name && l.isLeasedToThisNode(a.Addr)
+	isFromHere := ep.Node == l.node.Name && l.cache.isLeased(a.Addr)
 	l.mu.Unlock()
 	if r.Fits == nil || isFromHere || r.Fits(a.Addr, a.Detail) {
 		return false, nil
@@ -379,29 +363,7 @@ func (l *Lessee) isLostByMove(ctx context.Context, ep *Endpoint, r *Request, a *
 	if ep.Node != l.node.Name || ep.PodUID == r.Owner.PodUID || r.mustKeep(a) != nil {
 		return true, nil
 	}
-	b, err := l.readBlock(ctx, BlockOf(a.Addr))
+	b, err := l.blocks.read(ctx, BlockOf(a.Addr))
 	lessee, leased := b.LesseeOf(a.Addr)
 	return leased && lessee.Name != l.node.Name, err
-}
-
-// fetchEndpoint returns the pod's SpiderEndpoint from the cache, or else reads it from the cluster and caches
-// it.
-func (l *Lessee) fetchEndpoint(ctx context.Context, r *Request) (Endpoint, error) {
-	l.mu.Lock()
-	ep, ok := l.placements.endpoints[r.Owner.PodUID]
-	l.mu.Unlock()
-	if ok {
-		return ep, nil
-	}
-	ep, err := l.cluster.Endpoint(ctx, r.Namespace, r.Pod)
-	if errors.Is(err, ErrNotFound) {
-		ep, err = Endpoint{Namespace: r.Namespace, Pod: r.Pod}, nil
-	}
-	if err != nil {
-		return Endpoint{}, fmt.Errorf("read the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
-	}
-	l.mu.Lock()
-	l.placements.endpoints[r.Owner.PodUID] = ep
-	l.mu.Unlock()
-	return ep, nil
 }

@@ -33,11 +33,17 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 		}
 		// The pin of an earlier attempt may have been removed before this pod existed,
 		// and the cached block may be older than that.
-		if _, err := l.readBlock(ctx, BlockOf(e.Addr)); err != nil {
+		if _, err := l.blocks.read(ctx, BlockOf(e.Addr)); err != nil {
 			return picked, err
 		}
 	}
-	if err := l.journalIntentToPin(r, picked); err != nil {
+	l.mu.Lock()
+	for i, e := range picked {
+		picked[i] = r.newJournalEntry(e.Addr, Placing, l.now(), e.Detail)
+		l.journal.set(picked[i])
+	}
+	l.mu.Unlock()
+	if err := l.journal.flush(); err != nil {
 		return picked, err
 	}
 	for _, e := range picked {
@@ -69,10 +75,12 @@ func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) er
 	if err := l.removeWaitingPodPin(ctx, r, addr); err != nil {
 		return err
 	}
-	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) })
+	err := l.blocks.update(ctx, BlockOf(addr), func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) })
 	if errors.Is(err, ErrNotPinned) {
-		// A pod on another node waits for this address as its static address, and has pinned it first.
-		l.abandonPinning(addr)
+		// A pod on another node waits for this address as its static address, and has pinned it first. No pod has received it.
+		l.mu.Lock()
+		l.journal.drop(addr)
+		l.mu.Unlock()
 		return fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return err
@@ -88,14 +96,14 @@ func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip
 	}
 	for range maxPinningAttempts {
 		var b Block
-		if b, err = l.currentBlock(ctx, BlockOf(addr)); err != nil {
+		if b, err = l.blocks.current(ctx, BlockOf(addr)); err != nil {
 			return false, err
 		}
 		next := b.Clone()
 		if next.Drop(addr, r.HeldFor) != nil || next.pinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) != nil {
 			return false, nil
 		}
-		if err = l.putBlock(ctx, &b, next); !errors.Is(err, ErrConflict) {
+		if err = l.blocks.put(ctx, &b, next); !errors.Is(err, ErrConflict) {
 			break
 		}
 	}
@@ -113,7 +121,7 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Po
 	l.mu.Lock()
 	for _, pools := range families {
 		if e, ok := l.findUnfinishedPinning(r, pools); ok {
-			l.busy[e.Addr] = true
+			l.stock.reserve(e.Addr)
 			picked = append(picked, e)
 		} else {
 			fresh = append(fresh, pools)
@@ -124,7 +132,7 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Po
 	for _, pools := range fresh {
 		e, ok, err := l.pickFreeAddrFromEndpoint(ctx, r, pools)
 		if err != nil {
-			l.unreserveAddrs(picked)
+			l.stock.unreserveAll(picked)
 			return nil, err
 		}
 		if ok {
@@ -135,7 +143,7 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Po
 	}
 	more, err := l.pickAddresses(ctx, r, left)
 	if err != nil {
-		l.unreserveAddrs(picked)
+		l.stock.unreserveAll(picked)
 		return nil, err
 	}
 	return append(picked, more...), nil
@@ -145,7 +153,7 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Po
 // of the pools. Such an address has no pin: the SpiderEndpoint comes from a backup, or the pin has been
 // removed. The SpiderEndpoint alone is no evidence that the pod owns the address.
 func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
-	ep, err := l.fetchEndpoint(ctx, r)
+	ep, err := l.endpoints.fetch(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
@@ -154,15 +162,15 @@ func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools
 		if i < 0 || !isFamilyOfPools(pools, a.Addr) || !r.allowsAddr(a.Addr) || pools[i].Unsurveyed {
 			continue
 		}
-		if !l.reserveAddrIfFree(a.Addr) {
-			err := l.updateBlock(ctx, BlockOf(a.Addr), func(b *Block) error {
+		if !l.stock.reserveIfFree(a.Addr) {
+			err := l.blocks.update(ctx, BlockOf(a.Addr), func(b *Block) error {
 				b.Claim(l.node, singleOffset(Offset(a.Addr)))
 				return nil
 			})
 			if err != nil {
 				return Entry{}, false, fmt.Errorf("claim %s, which the endpoint names: %w", a.Addr, err)
 			}
-			if !l.reserveAddrIfFree(a.Addr) {
+			if !l.stock.reserveIfFree(a.Addr) {
 				continue // Another node or another identity has the address.
 			}
 		}
@@ -171,25 +179,12 @@ func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools
 	return Entry{}, false, nil
 }
 
-// reserveAddrIfFree reserves an address in l.busy if it is free on this node, and reports whether it was free.
-func (l *Lessee) reserveAddrIfFree(addr netip.Addr) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for free := range l.freeAddrs() {
-		if free == addr {
-			l.busy[addr] = true
-			return true
-		}
-	}
-	return false
-}
-
 // findUnfinishedPinning returns the journal entry of an address that this pod or its predecessor began to
 // pin without finishing. No pod has ever received that address. The caller holds l.mu.
 func (l *Lessee) findUnfinishedPinning(r *Request, pools []Pool) (Entry, bool) {
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		isCandidate := e.State == Placing && e.Identity() == r.identity() && isFamilyOfPools(pools, e.Addr) &&
-			r.allowsAddr(e.Addr) && l.isLeasedToThisNode(e.Addr) && !l.busy[e.Addr]
+			r.allowsAddr(e.Addr) && l.cache.isLeased(e.Addr) && !l.stock.isReserved(e.Addr)
 		if !isCandidate {
 			continue
 		}
@@ -200,23 +195,12 @@ func (l *Lessee) findUnfinishedPinning(r *Request, pools []Pool) (Entry, bool) {
 	return Entry{}, false
 }
 
-// journalIntentToPin records on disk that each picked address is about to be pinned (state Placing).
-func (l *Lessee) journalIntentToPin(r *Request, picked []Entry) error {
-	l.mu.Lock()
-	for i, e := range picked {
-		picked[i] = r.newJournalEntry(e.Addr, Placing, l.now(), e.Detail)
-		l.setJournalEntry(picked[i])
-	}
-	l.mu.Unlock()
-	return l.flushJournal()
-}
-
 // writeEndpoint writes the interface's new addresses to the endpoint, and reports whether they replace other
 // addresses. It adds the kept ones that the endpoint lacks, which it would otherwise give up. If the endpoint was
 // written for another pod, writeEndpoint first checks that the request's pod still exists: it may be gone, and a
 // later pod of the same name may have an address by now.
 func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked, kept []Entry) (replaced bool, err error) {
-	ep, err := l.fetchEndpoint(ctx, r)
+	ep, err := l.endpoints.fetch(ctx, r)
 	if err != nil {
 		return false, err
 	}
@@ -230,16 +214,7 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked, kept []E
 	next.Addresses, replaced = l.replaceEndpointAddresses(r, &ep, slices.Concat(unlisted, picked))
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
-	// If the response is lost, the next attempt resolves that: either its read shows the new endpoint, or its
-	// guarded write makes the lost write fail.
-	stored, err := l.cluster.PutEndpoint(ctx, next)
-	if err != nil {
-		return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
-	}
-	l.mu.Lock()
-	l.placements.endpoints[r.Owner.PodUID] = stored
-	l.mu.Unlock()
-	return replaced, nil
+	return replaced, l.endpoints.write(ctx, r, next)
 }
 
 // replaceEndpointAddresses returns a SpiderEndpoint's address list with the picked addresses on the request's
@@ -285,7 +260,7 @@ func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, 
 		a := EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 		// An interface has one network, and only the addresses of one ADD are known to share it.
 		isPlaceTaken := slices.ContainsFunc(list, func(b EndpointAddress) bool {
-			return b.Addr != a.Addr && (a.SamePlace(b) || a.Interface == b.Interface && l.entries[b.Addr].Owner != e.Owner)
+			return b.Addr != a.Addr && (a.SamePlace(b) || a.Interface == b.Interface && l.journal.entries[b.Addr].Owner != e.Owner)
 		})
 		switch at := slices.IndexFunc(list, func(b EndpointAddress) bool { return b.Addr == a.Addr }); {
 		case at < 0 && isPlaceTaken:
@@ -303,13 +278,13 @@ func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []EndpointAddress, 
 // by address. withRetained adds those that this node retains for these interfaces. The caller holds l.mu.
 func (l *Lessee) entriesOfOtherInterfaces(r *Request, withRetained bool) []Entry {
 	var others []Entry
-	for addr, e := range l.entries {
+	for addr, e := range l.journal.entries {
 		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) {
 			continue
 		}
-		pin, _ := l.cachedPin(addr)
+		pin, _ := l.cache.pinAt(addr)
 		awaitsAdd := e.State == Retained || e.Prepared()
-		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.isLeasedToThisNode(addr)
+		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.cache.isLeased(addr)
 		if l.isOnOtherInterface(r, addr) || withRetained && isRetained {
 			others = append(others, e)
 		}

@@ -40,10 +40,10 @@ func (e *Entry) callsForPin() bool {
 // blockMatchesEntry reports whether the cached block has the lease and the pin that a journal entry calls
 // for. The caller holds l.mu.
 func (l *Lessee) blockMatchesEntry(e *Entry) bool {
-	pin, pinned := l.cachedPin(e.Addr)
+	pin, pinned := l.cache.pinAt(e.Addr)
 	pinnedToOther := pinned && !pin.Identity.Same(e.Identity()) && !pin.yieldsToUse() && !pin.isOfPod(e)
 	switch {
-	case !l.isLeasedToThisNode(e.Addr):
+	case !l.cache.isLeased(e.Addr):
 		return false
 	case !e.callsForPin() || pinnedToOther:
 		return true
@@ -54,7 +54,7 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 // repairBlock makes a block agree with one journal entry. That can take several updates, because a node may
 // change a pin only if it has leased the address before.
 func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err error) {
-	done, err := l.lockPins(ctx, e.Identity())
+	done, err := l.identities.lockPins(ctx, e.Identity())
 	if err != nil {
 		return false, err
 	}
@@ -78,7 +78,7 @@ func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err e
 // updateTowardsEntry makes one update of a repair. It is not batched with other changes, because it may fail them
 // all: the admission policies of an earlier release reject a change of the interface in a pin.
 func (l *Lessee) updateTowardsEntry(ctx context.Context, e *Entry) (changed bool, err error) {
-	b, err := l.readBlock(ctx, BlockOf(e.Addr))
+	b, err := l.blocks.read(ctx, BlockOf(e.Addr))
 	if err != nil {
 		return false, err
 	}
@@ -95,7 +95,7 @@ func (l *Lessee) updateTowardsEntry(ctx context.Context, e *Entry) (changed bool
 	if next.Equal(&b) || !l.Has(Sandbox{Owner: e.Owner, Container: e.Container}, e.Addr) {
 		return false, nil
 	}
-	return true, l.putBlock(ctx, &b, next)
+	return true, l.blocks.put(ctx, &b, next)
 }
 
 // restoreLeaseAndPin leases an entry's address to the node, if no node leases it and it is not pinned to

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 )
@@ -26,9 +25,9 @@ import (
 func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bool) (toRetry []netip.Prefix, err error) {
 	var errs []error
 	for _, prefix := range blocks {
-		l.markCacheStale(prefix)
+		l.blocks.markStale(prefix)
 		waiting, err := l.replayJournalIntoBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
-			journal := l.entriesInBlock(prefix)
+			journal := l.Where(func(e *Entry) bool { return BlockOf(e.Addr) == prefix && e.State != Yielding })
 			b.recordBearers(journal)
 			journal = slices.DeleteFunc(journal, func(e Entry) bool { return e.Moved || b.lacksPinOfPlacement(&e) })
 			b.removeFromLease(l.node.UID, b.LeasedTo(l.node.UID)&^entryAddrSet(journal))
@@ -58,13 +57,13 @@ func (b *Block) lacksPinOfPlacement(e *Entry) bool {
 func (l *Lessee) replayJournalIntoBlock(
 	ctx context.Context, prefix netip.Prefix, takeOver bool, journal func(*Block) []Entry,
 ) (waiting Set, err error) {
-	done, err := l.lockTakeOvers(ctx, prefix)
+	done, err := l.blocks.lockTakeOvers(ctx, prefix)
 	if err != nil {
 		return 0, err
 	}
 	defer done()
 	for more := true; more && err == nil; {
-		err = l.updateBlock(ctx, prefix, func(b *Block) error {
+		err = l.blocks.update(ctx, prefix, func(b *Block) error {
 			waiting, more = b.applyJournalReplayStep(l.node, journal(b), takeOver)
 			return nil
 		})
@@ -73,22 +72,14 @@ func (l *Lessee) replayJournalIntoBlock(
 }
 
 // Journaled returns the blocks in which the journal has addresses, in order.
-func (l *Lessee) Journaled() []netip.Prefix {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	in := map[netip.Prefix]bool{}
-	for addr := range l.entries {
-		in[BlockOf(addr)] = true
-	}
-	return slices.SortedFunc(maps.Keys(in), netip.Prefix.Compare)
-}
+func (l *Lessee) Journaled() []netip.Prefix { return blocksOf(l.Entries()) }
 
 // Reclaim restores this node's leases of the addresses that its pods use in the given blocks. Call it after
 // [Lessee.Start]. Like [Lessee.Restate], it returns the prefixes to retry.
 func (l *Lessee) Reclaim(ctx context.Context, blocks []netip.Prefix) (toRetry []netip.Prefix, err error) {
 	var errs []error
 	for _, prefix := range blocks {
-		l.markCacheStale(prefix)
+		l.blocks.markStale(prefix)
 		waiting, err := l.restoreLeasesInBlock(ctx, prefix, func(e *Entry) bool { return e.State == Assigned })
 		if errs = append(errs, err); err != nil || waiting != 0 {
 			toRetry = append(toRetry, prefix)
@@ -101,7 +92,7 @@ func (l *Lessee) Reclaim(ctx context.Context, blocks []netip.Prefix) (toRetry []
 // returns the addresses that it could not lease because another node leases them. A node that is not ready
 // ([Lessee.Ready]) leases nothing, because the controller may have ended its leases on purpose.
 func (l *Lessee) restoreLeasesInBlock(ctx context.Context, prefix netip.Prefix, match func(*Entry) bool) (waiting Set, err error) {
-	journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return !match(&e) })
+	journal := l.Where(func(e *Entry) bool { return BlockOf(e.Addr) == prefix && e.State != Yielding && match(e) })
 	if len(journal) == 0 {
 		return 0, nil
 	}
@@ -113,20 +104,6 @@ func (l *Lessee) restoreLeasesInBlock(ctx context.Context, prefix netip.Prefix, 
 		return 0, fmt.Errorf("lease addresses of %s again: %w", Name(prefix), err)
 	}
 	return waiting, nil
-}
-
-// entriesInBlock returns the journal's entries in a block, except addresses that are being yielded.
-func (l *Lessee) entriesInBlock(prefix netip.Prefix) []Entry {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var in []Entry
-	for addr, e := range l.entries {
-		if BlockOf(addr) == prefix && e.State != Yielding {
-			in = append(in, e)
-		}
-	}
-	slices.SortFunc(in, compareByAddr)
-	return in
 }
 
 func entryAddrSet(entries []Entry) (s Set) {

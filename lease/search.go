@@ -35,15 +35,15 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 	}
 	l.mu.Lock()
 	for _, addr := range addrs {
-		if e := l.entries[addr]; e.Unsearched {
+		if e := l.journal.entries[addr]; e.Unsearched {
 			if e.Unsearched = slices.Contains(found, addr); e.Unsearched {
 				l.startCoolDown(&e, searchPause)
 			}
-			l.setJournalEntry(e)
+			l.journal.set(e)
 		}
 	}
 	l.mu.Unlock()
-	return l.flushJournal()
+	return l.journal.flush()
 }
 
 // setAsideIfUnfit drops the pool of an address that has an unknown sandbox and does not match the request. No DEL ends such
@@ -51,7 +51,7 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 func (l *Lessee) setAsideIfUnfit(r *Request, e Entry) Entry {
 	if e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && r.matchLevelOf(e.asMatchCandidate()) == NoMatch {
 		e.Detail = nil
-		l.setJournalEntry(e)
+		l.journal.set(e)
 	}
 	return e
 }
@@ -60,10 +60,10 @@ func (l *Lessee) setAsideIfUnfit(r *Request, e Entry) Entry {
 // then retained. Nothing changes if an ADD has asked for the address since the caller read the entry.
 func (l *Lessee) Unassign(assumed Entry) error {
 	l.mu.Lock()
-	if e := l.entries[assumed.Addr]; e.Sticky && e.SandboxUnknown() && sameEntry(&e, &assumed) && !l.busy[e.Addr] {
+	if e := l.journal.entries[assumed.Addr]; e.Sticky && e.SandboxUnknown() && sameEntry(&e, &assumed) && !l.stock.isReserved(e.Addr) {
 		e.State, e.Since, e.Owner.PodUID, e.Container, e.Others = Retained, l.now(), "", "", nil
-		l.setJournalEntry(e)
+		l.journal.set(e)
 	}
 	l.mu.Unlock()
-	return l.flushJournal()
+	return l.journal.flush()
 }

@@ -29,11 +29,11 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.started, l.startVersion = true, leases.Version
-	for addr, e := range l.entries {
+	l.started, l.cache.listVersion = true, leases.Version
+	for addr, e := range l.journal.entries {
 		awaitsAdd := e.State == Retained || e.Prepared()
-		if awaitsAdd && !l.isLeasedToThisNode(addr) {
-			l.dropJournalEntry(addr) // The lease may return to this node later without the pin.
+		if awaitsAdd && !l.cache.isLeased(addr) {
+			l.journal.drop(addr) // The lease may return to this node later without the pin.
 		}
 	}
 	return nil
@@ -46,31 +46,31 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 	l.mu.Lock()
 	// An earlier start that did not finish may have journaled other addresses for the same interfaces. Only
 	// the addresses in inUse keep their Detail.
-	for _, e := range l.entries {
+	for _, e := range l.journal.entries {
 		if e.SandboxUnknown() {
 			e.Detail = nil
-			l.setJournalEntry(e)
+			l.journal.set(e)
 		}
 	}
 	for _, e := range inUse {
-		if l.isLeasedToThisNode(e.Addr) || e.Moved {
-			l.setJournalEntry(e)
+		if l.cache.isLeased(e.Addr) || e.Moved {
+			l.journal.set(e)
 		}
 	}
-	for _, v := range l.blocks {
-		for _, p := range v.block.Pins {
+	for b := range l.cache.leasedBlocks() {
+		for _, p := range b.Pins {
 			if l.lacksEntryForPin(p) {
-				l.setJournalEntry(l.retainedEntry(p.Addr, p.Identity))
+				l.journal.set(l.retainedEntry(p.Addr, p.Identity))
 			}
 		}
-		for offset := range v.block.yieldable(l.node.UID).Offsets() {
-			e := Entry{Addr: v.block.Addr(offset), Unsearched: l.searches}
-			if _, known := l.entries[e.Addr]; !known {
+		for offset := range b.yieldable(l.node.UID).Offsets() {
+			e := Entry{Addr: b.Addr(offset), Unsearched: l.searches}
+			if _, known := l.journal.entries[e.Addr]; !known {
 				l.startCoolDown(&e, quarantine)
-				l.setJournalEntry(e)
+				l.journal.set(e)
 			}
 		}
 	}
 	l.mu.Unlock()
-	return l.flushJournal()
+	return l.journal.flush()
 }

@@ -119,7 +119,7 @@ func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, a
 		return Entry{}, fmt.Errorf("pool %q: %w", pools[i].Name, ErrUnsurveyed)
 	}
 	l.expireCoolDowns()
-	if !l.reserveAddrIfFree(addr) {
+	if !l.stock.reserveIfFree(addr) {
 		if err := l.claimStaticAddr(ctx, r, addr); err != nil {
 			return Entry{}, err
 		}
@@ -132,15 +132,15 @@ func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, a
 // family ([Lessee.removeWaitingPodPin]). An address that an identity uses by the journal counts as pinned, even if the
 // block has lost that pin: no repair could tell the pin of a waiting pod from that of a pod which uses the address.
 func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Addr) error {
-	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	done, err := l.blocks.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
 		return err
 	}
 	defer done()
-	entry, unused := l.reserveAddrIfUnused(addr)
+	entry, unused := l.stock.reserveIfUnused(addr)
 	taken := &TakenError{Addr: addr, Entry: entry}
 	got := false
-	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+	err = l.blocks.update(ctx, BlockOf(addr), func(b *Block) error {
 		got = !entry.callsForPin() && b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
 		pin, _ := b.PinAt(addr)
 		taken.Holder = pin.Identity
@@ -151,7 +151,7 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Add
 		return nil
 	}
 	if unused {
-		l.unreserveAddrs([]Entry{{Addr: addr}})
+		l.stock.unreserve(addr)
 	}
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", addr, err)
@@ -163,10 +163,10 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Add
 }
 
 // removeWaitingPodPin removes the pin that kept a static address for the request's pod while the pod waited, if
-// there is such a pin. The caller has reserved the address in l.busy.
+// there is such a pin. The caller has reserved the address.
 func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Request, addr netip.Addr) error {
 	l.mu.Lock()
-	pin, _ := l.cachedPin(addr)
+	pin, _ := l.cache.pinAt(addr)
 	l.mu.Unlock()
 	if pin.Identity != r.waitingPodIdentity() {
 		return nil
@@ -174,36 +174,14 @@ func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Request, addr netip
 	return l.removePins(ctx, []Pin{pin})
 }
 
-// reserveAddrIfUnused reserves an address in l.busy, whether it is leased or not. It returns false if the address
-// is already reserved or has a journal entry. In the latter case it also returns that entry.
-func (l *Lessee) reserveAddrIfUnused(addr netip.Addr) (e Entry, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if e, ok := l.entries[addr]; ok || l.busy[addr] {
-		return e, false
-	}
-	l.busy[addr] = true
-	return Entry{}, true
-}
-
 // yieldAddrsPinnedToPods begins to end the leases of unused addresses that are pinned to individual pods
 // ([KindPod]), because this node cannot assign them to other pods. It only sets their state to Yielding.
 func (l *Lessee) yieldAddrsPinnedToPods() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, v := range l.blocks {
-		for _, p := range v.block.Pins {
-			if _, used := l.entries[p.Addr]; p.Holder().isPodOrIPAMClaim() && !used && !l.busy[p.Addr] && l.isLeasedToThisNode(p.Addr) {
-				l.setJournalEntry(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
-			}
+	for p := range l.cache.leasedPins() {
+		if p.Holder().isPodOrIPAMClaim() && l.stock.isUnused(p.Addr) {
+			l.journal.set(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
 		}
 	}
-}
-
-// abandonPinning drops the journal entry of an address that this node was about to pin, because another pod
-// has pinned it first. No pod has received the address.
-func (l *Lessee) abandonPinning(addr netip.Addr) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dropJournalEntry(addr)
 }

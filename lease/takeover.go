@@ -22,16 +22,16 @@ import (
 // is computed from the result of the one before.
 func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAddress) (bool, error) {
 	id, addr := r.identity(), a.Addr
-	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	done, err := l.blocks.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
 		return false, err
 	}
 	defer done()
 	var lost error
 	for range maxPinningAttempts {
-		b, ok := l.freshCachedBlock(BlockOf(addr))
+		b, ok := l.blocks.cached(BlockOf(addr))
 		if !ok || lost != nil || !l.needsTakeOver(&b, addr, id) {
-			if b, err = l.readBlock(ctx, BlockOf(addr)); err != nil {
+			if b, err = l.blocks.read(ctx, BlockOf(addr)); err != nil {
 				return false, err
 			}
 		}
@@ -39,14 +39,20 @@ func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAd
 			return false, nil
 		}
 		if b.LeasedTo(l.node.UID).Has(Offset(addr)) {
-			if l.isAssignedToUnrelatedPod(addr, id) {
-				return false, nil
+			// Only the state Assigned counts, because entries in other states are from an earlier lease.
+			if e := l.journal.get(addr); e.State == Assigned && !(e.Sticky && e.Identity().Same(id)) {
+				return false, nil // An unrelated pod has the address.
 			}
 			if err := l.checkPodMaySucceed(ctx, r, addr); err != nil {
 				return false, err
 			}
-			if ok, err := l.reserveAndConfirmPin(ctx, r, addr); ok || err != nil {
-				return ok, err
+			if l.stock.tryReserve(addr) {
+				if ok, err = l.confirmPin(ctx, r, addr); !ok {
+					l.stock.unreserve(addr)
+				}
+				if ok || err != nil {
+					return ok, err
+				}
 			}
 			lost = fmt.Errorf("the lease of %s changed during the check: %w", addr, ErrConflict)
 			continue
@@ -55,34 +61,12 @@ func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAd
 		if errors.Is(err, ErrRefused) || errors.Is(err, ErrPodMoved) {
 			return false, err
 		}
-		if err == nil && l.reserveAddr(addr) {
+		if err == nil && l.stock.tryReserve(addr) {
 			return true, nil
 		}
 		lost = cmp.Or(err, ErrConflict)
 	}
 	return false, lost
-}
-
-// lockTakeOvers waits until no other call is taking over a pinned address of the block. The API server allows
-// an agent only one take-over per update, so two take-overs must not be batched.
-func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done func(), err error) {
-	if done, err = l.placements.takeOverLocks.lock(ctx, prefix); err != nil {
-		return nil, fmt.Errorf("wait for the take-over of other addresses in block %s: %w", Name(prefix), err)
-	}
-	return done, nil
-}
-
-// reserveAndConfirmPin reserves an address, and confirms that it is still leased to this node and pinned for the
-// request's pod. It returns false if that is no longer so, or if another call has reserved the address.
-func (l *Lessee) reserveAndConfirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
-	if !l.reserveAddr(addr) {
-		return false, nil
-	}
-	ok, err := l.confirmPin(ctx, r, addr)
-	if !ok {
-		l.unreserveAddrs([]Entry{{Addr: addr}})
-	}
-	return ok, err
 }
 
 // needsTakeOver reports whether b shows addr as pinned to id and not leased to this node.
@@ -116,7 +100,7 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 		err = l.journalAddrBeforeTakeOver(r, a)
 	}
 	if err == nil {
-		err = l.putBlock(ctx, &b, next)
+		err = l.blocks.put(ctx, &b, next)
 	}
 	if err != nil {
 		return fmt.Errorf("take %s over: %w", addr, err)
@@ -130,16 +114,16 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 // earlier lease.
 func (l *Lessee) journalAddrBeforeTakeOver(r *Request, a *EndpointAddress) error {
 	l.mu.Lock()
-	e := l.entries[a.Addr]
+	e := l.journal.entries[a.Addr]
 	lives := e.Owner == r.Owner && e.State == Assigned // An earlier sandbox of the pod has the address.
-	if !l.busy[a.Addr] && !lives {
-		l.setJournalEntry(Entry{
+	if !l.stock.isReserved(a.Addr) && !lives {
+		l.journal.set(Entry{
 			Addr: a.Addr, State: Retained, Since: l.now(), Owner: Owner{Interface: r.Owner.Interface},
 			Namespace: r.Namespace, Pod: r.Pod, Kind: r.Kind, Sticky: true, Detail: a.Detail,
 		})
 	}
 	l.mu.Unlock()
-	return l.flushJournal()
+	return l.journal.flush()
 }
 
 // checkPodIsOnThisNode asks the cluster whether the pod of a request still exists, has not finished,
@@ -161,34 +145,8 @@ func (l *Lessee) checkPodIsOnThisNode(ctx context.Context, r *Request) error {
 // checkPodMaySucceed is [Lessee.checkPodIsOnThisNode] if the journal has the address as Assigned. The request may be
 // a late one for a pod that is gone.
 func (l *Lessee) checkPodMaySucceed(ctx context.Context, r *Request, addr netip.Addr) error {
-	l.mu.Lock()
-	e := l.entries[addr]
-	l.mu.Unlock()
-	if e.State != Assigned {
+	if l.journal.get(addr).State != Assigned {
 		return nil
 	}
 	return l.checkPodIsOnThisNode(ctx, r)
-}
-
-// isAssignedToUnrelatedPod reports whether the journal assigns an address to an unrelated pod, although the
-// address is pinned to id. Only the state Assigned counts, because entries in other states are from an
-// earlier lease.
-func (l *Lessee) isAssignedToUnrelatedPod(addr netip.Addr, id Identity) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	e, ok := l.entries[addr]
-	ownedByIdentity := e.Sticky && e.Identity().Same(id)
-	return ok && e.State == Assigned && !ownedByIdentity
-}
-
-// reserveAddr adds an address to l.busy, so that other calls neither pick nor free it. It returns false if
-// another call has reserved the address already.
-func (l *Lessee) reserveAddr(addr netip.Addr) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.busy[addr] {
-		return false
-	}
-	l.busy[addr] = true
-	return true
 }

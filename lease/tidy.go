@@ -23,12 +23,12 @@ func (l *Lessee) Tidy(ctx context.Context) error {
 	}
 	l.expireCoolDowns()
 	l.expireAddrsAwaitingAdd()
-	err := l.flushJournal()
+	err := l.journal.flush()
 	for _, addr := range l.addrsToReconcile() {
 		err = errors.Join(err, l.reconcileAddress(ctx, addr))
 	}
 	l.yieldAddrsPinnedToPods()
-	return errors.Join(err, l.syncExternalHostPins(ctx), l.flushJournal(), l.finishYields(ctx))
+	return errors.Join(err, l.syncExternalHostPins(ctx), l.journal.flush(), l.finishYields(ctx))
 }
 
 func (l *Lessee) isStarted() bool {
@@ -60,16 +60,11 @@ func (l *Lessee) FreeAt(e *Entry) time.Time {
 func (l *Lessee) EndRest(entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	some := false
 	for _, e := range entries {
-		now := l.entries[e.Addr]
-		if now.AwaitsSandbox() && now.Began.Equal(e.Began) && !l.busy[e.Addr] {
-			l.dropJournalEntry(e.Addr)
-			l.freedAt[e.Addr], some = l.now(), true
+		now := l.journal.entries[e.Addr]
+		if now.AwaitsSandbox() && now.Began.Equal(e.Began) && !l.stock.isReserved(e.Addr) {
+			l.stock.restock(e.Addr, l.now())
 		}
-	}
-	if some {
-		l.notifyFreed()
 	}
 }
 
@@ -81,32 +76,22 @@ func (l *Lessee) expireCoolDowns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	some := false
-	for addr, e := range l.entries {
+	for addr, e := range l.journal.entries {
 		switch {
-		case l.busy[addr]:
-		case l.searches && e.Unsearched && !now.Before(l.FreeAt(&e)) && l.isLeasedToThisNode(addr):
+		case l.stock.isReserved(addr):
+		case l.searches && e.Unsearched && !now.Before(l.FreeAt(&e)) && l.cache.isLeased(addr):
 			l.startCoolDown(&e, searchLead)
-			l.setJournalEntry(e)
+			l.journal.set(e)
 		case e.State == Cooling && !now.Before(l.FreeAt(&e)):
-			l.dropJournalEntry(addr)
-			l.freedAt[addr], some = now, true
-		case e.State == Cooling && !l.isLeasedToThisNode(addr):
-			l.dropJournalEntry(addr)
-		case e.State == Assigned && e.Moved == l.isLeasedToThisNode(addr):
+			l.stock.restock(addr, now)
+		case e.State == Cooling && !l.cache.isLeased(addr):
+			l.journal.drop(addr)
+		case e.State == Assigned && e.Moved == l.cache.isLeased(addr):
 			e.Moved = !e.Moved
-			l.setJournalEntry(e)
+			l.journal.set(e)
 		}
 	}
-	if some {
-		l.notifyFreed()
-	}
-	for prefix, v := range l.blocks {
-		_, queued := l.pendingChanges[prefix]
-		if !queued && v.block.LeasedTo(l.node.UID) == 0 {
-			l.uncacheBlock(prefix)
-		}
-	}
+	l.cache.dropUnleased(l.blocks.isUpdating)
 }
 
 // addrsToReconcile returns the sorted addresses about which the cluster and the journal may disagree.
@@ -114,16 +99,14 @@ func (l *Lessee) addrsToReconcile() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var doubtful []netip.Addr
-	for addr, e := range l.entries {
+	for addr, e := range l.journal.entries {
 		if l.needsReconciling(&e) {
 			doubtful = append(doubtful, addr)
 		}
 	}
-	for _, v := range l.blocks {
-		for _, p := range v.block.Pins {
-			if l.lacksEntryForPin(p) {
-				doubtful = append(doubtful, p.Addr)
-			}
+	for p := range l.cache.leasedPins() {
+		if l.lacksEntryForPin(p) {
+			doubtful = append(doubtful, p.Addr)
 		}
 	}
 	slices.SortFunc(doubtful, netip.Addr.Compare)
@@ -133,8 +116,8 @@ func (l *Lessee) addrsToReconcile() []netip.Addr {
 // lacksEntryForPin reports whether this node leases an identity's pinned address that its journal does not have.
 // The caller holds l.mu.
 func (l *Lessee) lacksEntryForPin(p Pin) bool {
-	_, known := l.entries[p.Addr]
-	return !known && l.isLeasedToThisNode(p.Addr) && p.Holder().OutlivesPod()
+	_, known := l.journal.entries[p.Addr]
+	return !known && l.cache.isLeased(p.Addr) && p.Holder().OutlivesPod()
 }
 
 // entryToReconcile returns the entry of an address, and whether the cluster may disagree with it. For a pinned
@@ -143,11 +126,11 @@ func (l *Lessee) lacksEntryForPin(p Pin) bool {
 func (l *Lessee) entryToReconcile(addr netip.Addr) (Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e, ok := l.entries[addr]; ok {
+	if e, ok := l.journal.entries[addr]; ok {
 		return e, l.needsReconciling(&e)
 	}
-	pin, ok := l.cachedPin(addr)
-	return l.retainedEntry(addr, pin.Identity), ok && l.isLeasedToThisNode(addr)
+	pin, ok := l.cache.pinAt(addr)
+	return l.retainedEntry(addr, pin.Identity), ok && l.cache.isLeased(addr)
 }
 
 // retainedEntry returns the entry of an address of which only the pin is known.
@@ -175,12 +158,12 @@ func (l *Lessee) needsReconciling(e *Entry) bool {
 	}
 	if e.State == Placing {
 		if !e.GivenUp() {
-			return !l.isLeasedToThisNode(e.Addr)
+			return !l.cache.isLeased(e.Addr)
 		}
 		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > unfinishedPinGracePeriod
 	}
-	pin, ok := l.cachedPin(e.Addr)
-	return !e.PoolKnown() || !l.isLeasedToThisNode(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
+	pin, ok := l.cache.pinAt(e.Addr)
+	return !e.PoolKnown() || !l.cache.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
 }
 
 // isReplacedByOtherAddr reports whether the interface of e now has other pinned addresses instead. That is so
@@ -188,7 +171,7 @@ func (l *Lessee) needsReconciling(e *Entry) bool {
 // other family. The caller holds l.mu.
 func (l *Lessee) isReplacedByOtherAddr(e *Entry) bool {
 	others, together := 0, 0
-	for _, o := range l.entries {
+	for _, o := range l.journal.entries {
 		if o.State != Assigned || !o.Sticky || o.Addr == e.Addr || o.Identity() != e.Identity() {
 			continue
 		}
@@ -216,7 +199,7 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 		return nil
 	}
 	id := e.Identity()
-	done, err := l.lockPins(ctx, id)
+	done, err := l.identities.lockPins(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -224,31 +207,25 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	if e, ok = l.entryToReconcile(addr); !ok || e.Identity() != id {
 		return nil
 	}
-	if e.Phase() == PhaseRetained && l.isLeaseTakenOver(&e) {
-		l.changeEntryUnlessReassigned(&e, func() { l.dropJournalEntry(addr) })
+	// If the watch has shown a take-over, no read is needed: the cache is at least as new as this node's last write.
+	// That does not hold for an entry without a pod UID, because this node may be taking that lease over right now.
+	if b, fresh := l.blocks.cached(BlockOf(addr)); fresh && e.Phase() == PhaseRetained && b.Leased().Has(Offset(addr)) && l.needsTakeOver(&b, addr, id) {
+		l.changeEntryUnlessReassigned(&e, func() { l.journal.drop(addr) })
 		return nil
 	}
 	return l.reconcileAddressLocked(ctx, e)
 }
 
-// isLeaseTakenOver reports whether the watch has shown that another node leases the entry's pinned address. No
-// read is needed, because the cached block is at least as new as this node's last write. The result is not
-// reliable for an entry without a pod UID: this node may be taking that lease over right now.
-func (l *Lessee) isLeaseTakenOver(e *Entry) bool {
-	b, ok := l.freshCachedBlock(BlockOf(e.Addr))
-	return ok && b.Leased().Has(Offset(e.Addr)) && l.needsTakeOver(&b, e.Addr, e.Identity())
-}
-
 // reconcileAddressLocked does the work of [Lessee.reconcileAddress]. The caller holds the lock of
-// [Lessee.lockIdentity] for the entry.
+// [identityLocks.lock] for the entry.
 func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	addr, id := e.Addr, e.Identity()
-	b, err := l.readBlock(ctx, BlockOf(addr))
+	b, err := l.blocks.read(ctx, BlockOf(addr))
 	if err != nil {
 		return err
 	}
 	if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
-		l.changeEntryUnlessReassigned(&e, func() { l.dropJournalEntry(addr) })
+		l.changeEntryUnlessReassigned(&e, func() { l.journal.drop(addr) })
 		return nil
 	}
 	switch pin, pinned := b.PinAt(addr); {
@@ -257,9 +234,9 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	case !pinned && e.State == Placing:
 		// The update that pins the address may still be in flight, so a second update makes the outcome
 		// certain. A SpiderEndpoint that lists the address is ignored, because it dates from an earlier pin.
-		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, id, e.podAsBearer()) })
+		err = l.blocks.update(ctx, b.prefix, func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, id, e.podAsBearer()) })
 		if err == nil {
-			err = l.withdrawPin(ctx, &e)
+			err = l.withdrawPin(ctx, addr, id)
 		}
 	case pinned && pin.Identity.Same(id):
 		named := false
@@ -270,14 +247,14 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 			return nil
 		}
 		if err == nil && !named {
-			err = l.withdrawPin(ctx, &e)
+			err = l.withdrawPin(ctx, addr, id)
 		}
 		if named {
 			if e.State == Placing {
 				e.Owner.PodUID = "" // The address of the other family may not be known.
 			}
 			e.State = Retained
-			l.changeEntryUnlessReassigned(&e, func() { l.setJournalEntry(e) })
+			l.changeEntryUnlessReassigned(&e, func() { l.journal.set(e) })
 			return nil
 		}
 	}
@@ -290,24 +267,9 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	l.changeEntryUnlessReassigned(&e, func() {
 		cooling := Entry{Addr: addr, Netns: e.Netns}
 		l.startCoolDown(&cooling, l.coolDown)
-		l.setJournalEntry(cooling)
+		l.journal.set(cooling)
 	})
 	return nil
-}
-
-// lockPins waits until no other call, Adopt included, is in progress for a pod name or virtual machine. The
-// caller may then change its pins.
-func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err error) {
-	adopted, err := l.adoptionLocks.lock(ctx, id.withoutInterface()) // This lock comes first, because no ADD waits for it.
-	if err != nil {
-		return nil, fmt.Errorf("addresses of %s are still being adopted: %w", id, err)
-	}
-	called, err := l.lockIdentity(ctx, id)
-	if err != nil {
-		adopted()
-		return nil, err
-	}
-	return func() { called(); adopted() }, nil
 }
 
 // changeEntryUnlessReassigned runs f with l.mu held. It does nothing if another call has reserved e's
@@ -315,9 +277,9 @@ func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err er
 func (l *Lessee) changeEntryUnlessReassigned(e *Entry, f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, ok := l.entries[e.Addr]
+	now, ok := l.journal.entries[e.Addr]
 	reassigned := ok && now.Identity() != e.Identity()
-	if l.busy[e.Addr] || reassigned {
+	if l.stock.isReserved(e.Addr) || reassigned {
 		return
 	}
 	f()
@@ -351,20 +313,20 @@ func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) 
 // block. That write makes the removal fail, even if the response to the removal was lost.
 //
 // Pod and StatefulSet need no second check. Another node that finds the address in a SpiderEndpoint first
-// takes the lease from this node. A call on this node waits for [Lessee.lockIdentity].
-func (l *Lessee) withdrawPin(ctx context.Context, e *Entry) error {
+// takes the lease from this node. A call on this node waits for [identityLocks.lock].
+func (l *Lessee) withdrawPin(ctx context.Context, addr netip.Addr, id Identity) error {
 	for _, step := range []func(*Block, netip.Addr, Identity) error{(*Block).MarkReleasing, (*Block).Unpin} {
-		err := l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error {
-			if !b.LeasedTo(l.node.UID).Has(Offset(e.Addr)) {
+		err := l.blocks.update(ctx, BlockOf(addr), func(b *Block) error {
+			if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 				return ErrNotLeased
 			}
-			if pin, ok := b.PinAt(e.Addr); !ok || !pin.Identity.Same(e.Identity()) {
+			if pin, ok := b.PinAt(addr); !ok || !pin.Identity.Same(id) {
 				return nil // Another update has removed the pin.
 			}
-			return step(b, e.Addr, e.Identity())
+			return step(b, addr, id)
 		})
 		if err != nil {
-			return fmt.Errorf("withdraw the pin of %s: %w", e.Addr, err)
+			return fmt.Errorf("withdraw the pin of %s: %w", addr, err)
 		}
 	}
 	return nil

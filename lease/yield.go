@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 )
@@ -13,11 +12,7 @@ import (
 func (l *Lessee) Free() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var free []netip.Addr
-	for addr := range l.freeAddrs() {
-		free = append(free, addr)
-	}
-	return free
+	return slices.Collect(l.stock.free())
 }
 
 // Yield ends this node's leases of free addresses. It ignores addresses that are not
@@ -29,13 +24,13 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	for _, addr := range addrs {
 		want[addr] = true
 	}
-	for addr := range l.freeAddrs() {
+	for addr := range l.stock.free() {
 		if want[addr] {
-			l.setJournalEntry(Entry{Addr: addr, State: Yielding, Since: l.now()})
+			l.journal.set(Entry{Addr: addr, State: Yielding, Since: l.now()})
 		}
 	}
 	l.mu.Unlock()
-	if err := l.flushJournal(); err != nil {
+	if err := l.journal.flush(); err != nil {
 		return err
 	}
 	return l.finishYields(ctx)
@@ -53,14 +48,15 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 	}
 	// The journal is on disk before a lease ends: after a crash, only the journal shows
 	// that an update may be under way.
-	errs := []error{l.flushJournal()}
+	errs := []error{l.journal.flush()}
 	if errs[0] != nil {
 		return errs[0]
 	}
-	for _, prefix := range l.blocksWithYieldingAddrs() {
+	for _, prefix := range blocksOf(l.Where(func(e *Entry) bool { return e.State == Yielding })) {
+		isYielding := func(e *Entry) bool { return e.State == Yielding && BlockOf(e.Addr) == prefix }
 		var give Set
-		err := l.updateBlock(ctx, prefix, func(b *Block) error {
-			give = l.yieldingAddrs(prefix)
+		err := l.blocks.update(ctx, prefix, func(b *Block) error {
+			give = entryAddrSet(l.Where(isYielding))
 			b.Yield(l.node.UID, give)
 			return nil
 		})
@@ -68,45 +64,13 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("yield in %s: %w", Name(prefix), err))
 			continue
 		}
-		l.dropYieldedEntries(prefix, give)
-	}
-	return errors.Join(append(errs, l.flushJournal())...)
-}
-
-// blocksWithYieldingAddrs returns the blocks that have Yielding addresses, in order.
-func (l *Lessee) blocksWithYieldingAddrs() []netip.Prefix {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	in := map[netip.Prefix]bool{}
-	for addr, e := range l.entries {
-		if e.State == Yielding {
-			in[BlockOf(addr)] = true
+		l.mu.Lock()
+		for addr, e := range l.journal.entries {
+			if isYielding(&e) && give.Has(Offset(addr)) {
+				l.stock.forget(addr)
+			}
 		}
+		l.mu.Unlock()
 	}
-	return slices.SortedFunc(maps.Keys(in), netip.Prefix.Compare)
-}
-
-// yieldingAddrs returns the Yielding addresses of a block.
-func (l *Lessee) yieldingAddrs(prefix netip.Prefix) Set {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var give Set
-	for addr, e := range l.entries {
-		if e.State == Yielding && BlockOf(addr) == prefix {
-			give |= singleOffset(Offset(addr))
-		}
-	}
-	return give
-}
-
-// dropYieldedEntries drops the journal entries of addresses whose lease this node has ended.
-func (l *Lessee) dropYieldedEntries(prefix netip.Prefix, yielded Set) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for addr, e := range l.entries {
-		if e.State == Yielding && BlockOf(addr) == prefix && yielded.Has(Offset(addr)) {
-			l.dropJournalEntry(addr)
-			delete(l.freedAt, addr)
-		}
-	}
+	return errors.Join(append(errs, l.journal.flush())...)
 }

@@ -326,7 +326,7 @@ proctype Landing(byte x) {
 /* choose sets v to any address for which ok(n, a) is true, or to None. */
 #define choose(v, ok, n)	if :: ok(n, 0) -> v = 0 :: ok(n, 1) -> v = 1 :: else -> v = None fi
 
-/* ---- updateBlock: several changes of the block in one conditional update ---- */
+/* ---- blockStore.update: several changes of the block in one conditional update ---- */
 #define Judged	4
 #define leasedHere(n)	k = (tle[0] == n + 1 -> 1 : 0) + (tle[1] == n + 1 -> 2 : 0)
 
