@@ -19,10 +19,10 @@ import (
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
 // [Agent.assign], [lease.Lessee.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
-	if err := a.checkNodeIsNotReplaced(ctx, q); err != nil {
+	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, a.isFirstNICOfPod(q)); err != nil {
 		return nil, err
 	}
-	if a.isJournalReplayPending() {
+	if a.replay.isPending() {
 		return nil, restore.ErrReplayingJournals
 	}
 	var pod *selection.Pod // pod stays nil if the pod is not cached but has addresses in the journal.
@@ -131,9 +131,9 @@ func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *c
 	}
 	node := a.ownNode.cached()
 	if node == nil || string(node.UID) != a.node.UID {
-		return selection.Input{}, a.nodeReplacedError()
+		return selection.Input{}, a.heartbeat.nodeReplacedError()
 	}
-	ipamClaim, err := a.ipamClaimOf(ctx, pod, q)
+	ipamClaim, err := a.ipamClaims.ofInterface(ctx, pod, q)
 	return selection.Input{
 		Pod: pod.Object, Decoded: pod, Namespace: namespace, Node: node, Interface: q.Interface,
 		Pools:       a.pools,

@@ -8,15 +8,12 @@ import (
 	"net/netip"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
-	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
@@ -27,8 +24,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -72,8 +69,6 @@ type Agent struct {
 	ownNode      *localNodeCache
 	namespaces   *namespaceCache
 	coordinators *coordinatorCache
-	leaks        *addressLeakTracker
-	ipamClaims   *ipamClaimTracker
 	netns        netnsDir
 	// findInSandboxes returns those of the addresses that a sandbox has. It is nil without the container node-network.
 	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
@@ -86,25 +81,23 @@ type Agent struct {
 	// journalAtStart is set when the journal is opened.
 	journalAtStart journalCondition
 
-	// initLessee sets these fields, once the node's UID is known.
+	// initLessee sets these fields, once the node's UID is known. None of these parts knows the Agent.
 	assignments *history.Recorder
 	lessee      *lease.Lessee
-	blocks      *blockCache
 	leaseLoop   *leaseLoop
 	endpoints   *endpoints.Writer
 	network     *routing.NodeNetworkReconciler
+	blocks      *leaseWatcher
+	heartbeat   *heartbeat
+	replay      *journalReplay
+	releases    releaseReporter
+	leaks       *leakCollector
+	ipamClaims  *ipamClaimTracker
 
 	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
 	markJournalRebuilt func() error
-	// leasesLoaded is set once this node's leases have been read from the API server.
-	leasesLoaded atomic.Bool
 	// preparations tracks the running calls of [Agent.prepareAddressesForPod].
 	preparations sync.WaitGroup
-	// replaying is set while the journal is replayed after a restore of etcd.
-	replaying atomic.Bool
-	// blocksToReclaim lists the IPBlocks in which this node has lost the lease of an address that one of its
-	// pods uses. The node has to lease such addresses again.
-	blocksToReclaim blockPrefixList
 	// routeNotes records the default routes of the secondary interfaces of starting pods.
 	routeNotes defaultRouteNotes
 	yieldWaits yieldWaits
@@ -112,7 +105,7 @@ type Agent struct {
 
 // Run runs the agent until ctx ends, and then returns nil. It returns an error if the process has to restart,
 // for example because the Node was deleted or replaced. After a restore of etcd, Run restarts the agent
-// within the process: see [Agent.replayJournal].
+// within the process: see [journalReplay.run].
 func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *slog.Logger) error {
 	o.History = o.Journal + ".history"
 	return daemon.Run(ctx, rc, o.Options, log, func(ctx context.Context, d *daemon.Daemon) error {
@@ -132,8 +125,6 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a.namespaces = newNamespaceCache(d.Metadata)
 	a.coordinators = newCoordinatorCache(d.Kinds)
 	a.endpointView = endpoints.NewCachingClient(d.Cluster)
-	a.leaks = newAddressLeakTracker(d.Now, c.GC.Delay.Duration)
-	a.ipamClaims = newIPAMClaimTracker()
 	a.netns = netnsDir(o.NetnsDir)
 	a.nodeAddresses = a.newNodeAddressReader()
 	if o.NodeNetwork != "" {
@@ -201,7 +192,6 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 	if err != nil {
 		return err
 	}
-	a.blocks = newBlockCache(a.Cluster, a.node.UID)
 	a.leaseLoop = &leaseLoop{
 		lessee: a.lessee, demand: a.demand, now: a.Now, log: a.Log,
 		coolDownShortener: newCoolDownShortener(a.pods, a.netns, &a.config),
@@ -214,6 +204,23 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 		Now: a.Now, Log: a.Log, Events: a.Events, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
 	})
 	a.endpointView.OnUpdate = a.endpoints.ReportReleasedAddresses
+	selector := cluster.BlockSelectorForNode(a.node.UID)
+	a.blocks = &leaseWatcher{
+		Daemon: a.Daemon, lessee: a.lessee, leaseLoop: a.leaseLoop, endpoints: a.endpoints,
+		selector: selector, informer: newBlockInformer(a.Cluster, selector),
+	}
+	a.heartbeat = &heartbeat{Daemon: a.Daemon, config: &a.config, node: a.node, ownNode: a.ownNode, lessee: a.lessee, blocks: a.blocks}
+	a.replay = &journalReplay{Daemon: a.Daemon, lessee: a.lessee, blocks: a.blocks, endpoints: a.endpoints}
+	a.releases = releaseReporter{metrics: a.metrics, leaseLoop: a.leaseLoop, endpoints: a.endpoints}
+	a.leaks = &leakCollector{
+		Daemon: a.Daemon, config: &a.config, node: a.node, lessee: a.lessee, assignments: a.assignments, releases: a.releases,
+		leftover: a.metrics.Leftover, pods: a.pods, ownNode: a.ownNode, netns: a.netns, findInSandboxes: a.findInSandboxes,
+		wake: make(chan struct{}, 1), timers: map[string]addressReleaseTimer{},
+	}
+	a.ipamClaims = &ipamClaimTracker{
+		Daemon: a.Daemon, config: &a.config, pods: a.pods, ownNode: a.ownNode, lessee: a.lessee,
+		wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{},
+	}
 	a.network = routing.New(routing.Config{
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
@@ -222,115 +229,6 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return coordinatorSettings(sc, "auto") },
 		Events:   a.Events, Log: a.Log,
 	})
-	return nil
-}
-
-// runWorkers starts all goroutines of the agent, and returns when they have ended.
-func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bool, runWhenReady func(context.Context) error) error {
-	if err := a.initLessee(disk, endpoints.NewQueue(ctx)); err != nil {
-		return err
-	}
-	defer a.endpoints.Queue.ShutDown()
-	a.metrics.RegisterLeaseMetrics(a.lessee)
-	listener, err := listenOnUnixSocket(a.options.Socket)
-	if err != nil {
-		return err
-	}
-	// The history is saved until the last request has been answered.
-	saveCtx, stopSaving := context.WithCancel(context.WithoutCancel(ctx))
-	var saving sync.WaitGroup
-	saving.Go(func() { a.assignments.Run(saveCtx) })
-	defer saving.Wait()
-	defer stopSaving()
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return a.serve(ctx, listener, a.socketHandler()) })
-	group.Go(func() error { return a.serveDRANET(ctx) })
-	group.Go(func() error { return a.Serve(ctx, a.checkReadyToAssign) })
-	for _, informer := range a.requiredInformers() {
-		group.Go(func() error { informer.RunWithContext(ctx); return nil })
-	}
-	// The first CNI ADD waits for all other informers to sync, but not for the SpiderCoordinator informer.
-	group.Go(func() error { a.coordinators.informer.RunWithContext(ctx); return nil })
-	group.Go(func() error { return a.network.Run(ctx) })
-	group.Go(func() error { return a.runHeartbeats(ctx) })
-	group.Go(func() error { return a.History.Run(ctx) })
-	group.Go(func() error { return a.syncAndStartBackgroundWork(ctx, group, journalIsNew, runWhenReady) })
-	err = group.Wait()
-	a.preparations.Wait()
-	return err
-}
-
-// requiredInformers returns the informers that must have synced before an address is assigned.
-func (a *Agent) requiredInformers() []cache.SharedIndexInformer {
-	return []cache.SharedIndexInformer{
-		a.pods.informer, a.pools.informer, a.pools.reservedIPs,
-		a.ownNode.informer, a.namespaces.informer, a.blocks.informer,
-	}
-}
-
-// syncAndStartBackgroundWork waits for the informers, loads the node's leases, and starts the background
-// work. After that, the agent can assign new addresses.
-func (a *Agent) syncAndStartBackgroundWork(ctx context.Context, group *errgroup.Group, journalIsNew bool, runWhenReady func(context.Context) error) error {
-	for _, informer := range a.requiredInformers() {
-		if !watch.WaitForCacheSync(ctx, informer) {
-			return nil // The context has ended.
-		}
-	}
-	a.replayJournal(ctx, journalIsNew)
-	if a.loadLeasesWithRetry(ctx, journalIsNew); ctx.Err() != nil {
-		return nil
-	}
-	if err := a.becomeReady(ctx); err != nil {
-		return err
-	}
-	group.Go(func() error { return a.leaseLoop.run(ctx) })
-	group.Go(func() error { a.endpoints.Run(ctx); return nil })
-	group.Go(func() error { return a.runLeakChecks(ctx) })
-	group.Go(func() error {
-		return daemon.RunPeriodically(ctx, blockResyncPeriod, a.Log, "read blocks missing in the watch", a.resyncBlocks)
-	})
-	group.Go(func() error {
-		return daemon.RunPeriodically(ctx, failedMigrationCheckPeriod, a.Log, "take addresses back after a failed migration", a.reclaimAfterFailedMigration)
-	})
-	group.Go(func() error { return a.runIPAMClaimWriter(ctx) })
-	group.Go(func() error { return a.keepNodeAddressesFromPods(ctx) })
-	group.Go(func() error { return a.network.RunBlockLabelLoop(ctx) })
-	group.Go(func() error { return a.History.WatchElectionLease(ctx) })
-	if runWhenReady != nil {
-		group.Go(func() error { return runWhenReady(ctx) })
-	}
-	return nil
-}
-
-// loadLeasesWithRetry calls loadLeases until it succeeds. Meanwhile the agent serves the pods in the journal.
-// If the agent exited instead, the kubelet's back-off would delay its restart by minutes.
-func (a *Agent) loadLeasesWithRetry(ctx context.Context, journalIsNew bool) {
-	for {
-		err := a.loadLeases(ctx, journalIsNew)
-		if err == nil || ctx.Err() != nil {
-			return
-		}
-		a.Log.Warn("read the node's leases", "outcome", "retry", "err", err)
-		clock.Sleep(ctx, wait.Jitter(startRetryPause, 1), nil)
-	}
-}
-
-// becomeReady allows new assignments by running the first heartbeat (a check of the Node object). It then
-// registers the informers' event handlers. The informers must have synced, and the leases must be loaded.
-func (a *Agent) becomeReady(ctx context.Context) error {
-	if _, err := a.heartbeatOnce(ctx); err != nil {
-		return err
-	}
-	if err := a.watchBlocks(ctx); err != nil {
-		return err
-	}
-	a.Log.Info("ready", "node", a.node.Name, "nodeUID", a.node.UID, "version", a.options.Version)
-	if err := errors.Join(a.watchPods(ctx), a.watchPools()); err != nil {
-		return err
-	}
-	a.demand.markJournalPoolsUsed(a.lessee.Entries())
-	a.leaseLoop.triggerReconcile()
-	a.endpoints.EnqueueAll()
 	return nil
 }
 

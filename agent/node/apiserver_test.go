@@ -102,7 +102,7 @@ func TestNodeIsNotTrustedBeforeItHasLearnedItsLeases(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "learning")
 	a := s.agent(t, "learning", newTestTime())
-	pause, err := a.heartbeatOnce(t.Context())
+	pause, err := a.heartbeat.beat(t.Context())
 	if until := a.lessee.TrustedUntil(); !until.IsZero() || err != nil || pause != heartbeatRetryPause {
 		t.Errorf("trusted until %s, next beat in %s, %v", until, pause, err)
 	}
@@ -143,11 +143,11 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	if err := s.kube.CoreV1().Nodes().Delete(t.Context(), "recreated", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.heartbeatOnce(t.Context()); err == nil {
+	if _, err := a.heartbeat.beat(t.Context()); err == nil {
 		t.Error("the agent of a node without object goes on")
 	}
 	s.node(t, "recreated")
-	if _, err := a.heartbeatOnce(t.Context()); err == nil || !a.lessee.TrustedUntil().Equal(until) {
+	if _, err := a.heartbeat.beat(t.Context()); err == nil || !a.lessee.TrustedUntil().Equal(until) {
 		t.Errorf("the agent of a node that was made anew goes on: %v, trusted until %s and then %s", err, until, a.lessee.TrustedUntil())
 	}
 	within(t, func() string {
@@ -243,18 +243,18 @@ func TestPodThatTheWatchHasLostKeepsItsAddress(t *testing.T) {
 	if err := a.pods.informer.GetStore().Delete(pod); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.releaseLeakedAddresses(t.Context()); err != nil {
+	if err := a.leaks.check(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	clock.pass(defaultGracePeriod + podTearDownTimeMargin)
-	if err := a.releaseLeakedAddresses(t.Context()); err != nil || !has(a, pod, addr) {
+	if err := a.leaks.check(t.Context()); err != nil || !has(a, pod, addr) {
 		t.Errorf("a pod that lives lost %s to a watch that lost the pod, %v", addr, err)
 	}
 	s.deletePod(t, "lives-on")
 	// On its way out the pod may show in the watch once more.
 	for deadline := time.Now().Add(time.Minute); has(a, pod, addr); <-time.After(10 * time.Millisecond) {
 		clock.pass(time.Second)
-		if err := a.releaseLeakedAddresses(t.Context()); err != nil || time.Now().After(deadline) {
+		if err := a.leaks.check(t.Context()); err != nil || time.Now().After(deadline) {
 			t.Fatalf("a pod that is gone keeps %s, %v", addr, err)
 		}
 	}
@@ -270,7 +270,7 @@ func TestBlockThatTheWatchReportsGoneIsReadBeforeItIsForgotten(t *testing.T) {
 	pod := s.pod(t, "holder", "unlabelled")
 	addr := acquire(t, a, pod, "10.4.0.1-10.4.0.3")
 	follow(t, a.blocks.informer)
-	if err := a.watchBlocks(t.Context()); err != nil {
+	if err := a.blocks.watch(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	handled := func() { // the agent kicks itself after each event

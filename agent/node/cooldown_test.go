@@ -69,6 +69,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	s.node(t, "next-one")
 	l := s.begin(t, "next-one", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
+	l.leaks.netns = l.netns
 	l.leaseLoop.coolDownShortener.netns = l.netns
 	const only = "10.97.0.1-10.97.0.1"
 	first, next := l.bear(t, "next-one-leaves", false), l.bear(t, "next-one-waits", false)

@@ -8,6 +8,7 @@ import (
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
@@ -27,8 +28,7 @@ func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, e
 	}
 	defer a.assignments.ExplainReleases(assignment.ByDel, matchAttachment(q.Attachment))()
 	released, err := a.lessee.Release(s)
-	a.metrics.CountReleasedAddresses(metrics.ReleasedByDel, released)
-	a.triggerWorkAfterAddressRelease(released)
+	a.releases.report(metrics.ReleasedByDel, released)
 	a.warnIfMasterIsMissing(q)
 	return nil, err
 }
@@ -62,17 +62,24 @@ func (a *Agent) handleCNIGC(_ context.Context, q *cni.GCRequest) (*struct{}, err
 		return e.Network == q.Network && !isValid(e.Container, e.Owner.Interface)
 	})()
 	released, err := a.lessee.ReleaseInvalid(q.Network, isValid)
-	a.metrics.CountReleasedAddresses(metrics.ReleasedByGC, released)
-	a.triggerWorkAfterAddressRelease(released)
+	a.releases.report(metrics.ReleasedByGC, released)
 	return nil, err
 }
 
-// triggerWorkAfterAddressRelease triggers the work that follows a release: other pods may be waiting for the
+// releaseReporter tells the rest of the agent about released addresses.
+type releaseReporter struct {
+	metrics   *metrics.Node
+	leaseLoop *leaseLoop
+	endpoints *endpoints.Writer
+}
+
+// report counts released addresses, and triggers the work that follows: other pods may be waiting for the
 // addresses, and the endpoints of the former pods may have to be deleted.
-func (a *Agent) triggerWorkAfterAddressRelease(entries []lease.Entry) {
-	if len(entries) > 0 {
-		a.leaseLoop.triggerReconcile()
-		a.endpoints.EnqueueForReleasedAddresses(entries)
+func (r releaseReporter) report(cause string, released []lease.Entry) {
+	r.metrics.CountReleasedAddresses(cause, released)
+	if len(released) > 0 {
+		r.leaseLoop.triggerReconcile()
+		r.endpoints.EnqueueForReleasedAddresses(released)
 	}
 }
 

@@ -158,7 +158,7 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 	if len(routes) == 0 {
 		return nil, nil
 	}
-	others, err := a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool {
+	others, err := assignedPrefixesAndRoutes(a.lessee, func(e *lease.Entry) bool {
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
 	return routesOutsideSubnets(others, routes), err
@@ -180,8 +180,8 @@ func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (
 
 // assignedPrefixesAndRoutes returns the prefix, gateway and routes of each assigned address whose journal entry
 // satisfies match. It skips addresses that were assigned in advance and that no CNI ADD has requested yet.
-func (a *Agent) assignedPrefixesAndRoutes(match func(*lease.Entry) bool) (details []cluster.AddressConfig, err error) {
-	for _, e := range a.lessee.Where(match) {
+func assignedPrefixesAndRoutes(lessee *lease.Lessee, match func(*lease.Entry) bool) (details []cluster.AddressConfig, err error) {
+	for _, e := range lessee.Where(match) {
 		if !e.InUse() {
 			continue
 		}

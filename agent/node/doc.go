@@ -3,6 +3,8 @@
 // and the pools. On a node with free addresses, the ADD of a stateless pod costs one journal write and no
 // request to the API server. All other work happens in the background.
 //
+// agent.go builds the parts. start.go lists all loops, and starts them.
+//
 // These files handle the plugins' requests:
 //
 //   - server.go serves the socket and logs each request; errors.go builds the error messages.

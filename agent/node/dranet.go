@@ -8,12 +8,9 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -102,29 +99,4 @@ func (a *Agent) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (
 		}
 	}
 	return http.StatusOK, struct{}{}
-}
-
-// releaseDRANETAddressesIfFinished releases the addresses of a pod's DRANET NICs once the kubelet has
-// reported the pod as finished. The agent does this because DRANET never retries a failed release. The
-// release is safe, because the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil
-// if the pod is gone. After a forced deletion, the NICs' addresses are released as late as the pod's other
-// addresses.
-func (a *Agent) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) error {
-	uid := entries[0].Owner.PodUID
-	if pod == nil && !a.leaks.podFinishedBeforeDeletion(uid) {
-		return nil
-	}
-	if pod != nil && !cluster.AllContainersFinished(pod) {
-		return nil
-	}
-	var sandboxes []string
-	for _, e := range entries {
-		if dranet.IsDRAInterfaceName(e.Owner.Interface) && !e.SandboxUnknown() {
-			sandboxes = append(sandboxes, e.Sandboxes()...)
-		}
-	}
-	if len(sandboxes) == 0 {
-		return nil
-	}
-	return a.reportReleasedLeakedAddresses(a.lessee.ReleaseGone(uid, sandboxes))
 }

@@ -90,11 +90,11 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	l.post(t, "/ReleaseProfileConfig", apitest.PCIDevice(2).ReleaseRequest(&corev1.Pod{}, netip.PrefixFrom(b, 31)))
 	l.post(t, "/ReleaseProfileConfig", apitest.DRANETDevice{}.ReleaseRequest(pod, netip.PrefixFrom(a, 31)))
 	l.clock.pass(time.Hour)
-	if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
+	if err := l.leaks.check(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
 		t.Errorf("the released card is %s, and the other %s: %v", l.state(a), l.state(b), err)
 	}
 	l.status(t, pod, corev1.PodSucceeded)
-	eventually(t, func() bool { return l.releaseLeakedAddresses(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
+	eventually(t, func() bool { return l.leaks.check(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
 }
 
 func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {

@@ -130,7 +130,7 @@ func (s *realServer) agentWith(t *testing.T, node string, clock *testTime, disk 
 
 func beat(t *testing.T, a *Agent) {
 	t.Helper()
-	if _, err := a.heartbeatOnce(t.Context()); err != nil {
+	if _, err := a.heartbeat.beat(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }

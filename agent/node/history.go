@@ -31,11 +31,6 @@ func (a *Agent) newAssignmentRecorder(disk lease.Disk) (*history.Recorder, error
 	})
 }
 
-// explainReleasesOfPod sets the reason that is logged for the addresses of a pod, until done is called.
-func (a *Agent) explainReleasesOfPod(reason assignment.Reason, uid string) (done func()) {
-	return a.assignments.ExplainReleases(reason, func(e *lease.Entry) bool { return e.Owner.PodUID == uid })
-}
-
 // serveAddressHistory answers with the assignments of the address in the request's query.
 func (a *Agent) serveAddressHistory(w http.ResponseWriter, r *http.Request) {
 	addr, err := netip.ParseAddr(r.URL.Query().Get("address"))

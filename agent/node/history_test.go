@@ -33,6 +33,7 @@ func TestEachPathOfAReleaseNamesItsReason(t *testing.T) {
 	s.node(t, "releases")
 	l := s.begin(t, "releases", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
+	l.leaks.netns = l.netns
 	for reason, release := range map[assignment.Reason]func(*corev1.Pod, netip.Addr) error{
 		assignment.ByDel: func(pod *corev1.Pod, _ netip.Addr) error {
 			_, err := l.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: l.sandbox(pod)})
@@ -42,7 +43,7 @@ func TestEachPathOfAReleaseNamesItsReason(t *testing.T) {
 			_, err := l.handleCNIGC(t.Context(), &cni.GCRequest{Network: "net"})
 			return err
 		},
-		assignment.ByLeakCheck: func(*corev1.Pod, netip.Addr) error { return l.releaseLeakedAddresses(t.Context()) },
+		assignment.ByLeakCheck: func(*corev1.Pod, netip.Addr) error { return l.leaks.check(t.Context()) },
 		assignment.ByCommand: func(_ *corev1.Pod, addr netip.Addr) error {
 			_, err := l.handleManualAddressRelease(t.Context(), &cni.ReleaseRequest{Address: addr})
 			return err

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -37,9 +38,18 @@ const (
 	concurrentIPAMClaimReads = 8
 )
 
-// ipamClaimTracker remembers the outcome of the last CNI ADD, for each pod interface on this node that refers
-// to an IPAMClaim.
+// ipamClaimTracker reads the IPAMClaims of this node's pods, and keeps their status up to date in the background.
+// It remembers the outcome of the last CNI ADD for each pod interface that refers to an IPAMClaim, until the pod is
+// deleted. The addresses in a status come from the journal at the time of the write.
+//
+// mu guards states, and is not held during a request.
 type ipamClaimTracker struct {
+	*daemon.Daemon
+	config  *daemon.Config
+	pods    *podCache
+	ownNode *localNodeCache
+	lessee  *lease.Lessee
+
 	wake chan struct{}
 	// reads has an element for each read of IPAMClaims that is under way.
 	reads  chan struct{}
@@ -51,10 +61,6 @@ type trackedIPAMClaim struct {
 	// addErr is the error of the last ADD, and nextWrite is when the status is to be written next.
 	addErr    error
 	nextWrite time.Time
-}
-
-func newIPAMClaimTracker() *ipamClaimTracker {
-	return &ipamClaimTracker{wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{}}
 }
 
 // withTrackedIPAMClaim calls f with the tracker's record for a pod interface, while holding the lock. f may
@@ -82,29 +88,29 @@ func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
 	maps.DeleteFunc(c.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
 }
 
-// ipamClaimOf returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
+// ofInterface returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
 // IPAMClaim does not exist, the plugin retries the ADD for some seconds: a pod often starts before its
 // IPAMClaims are created.
 //
 // Each call reads the IPAMClaim. Agents do not watch IPAMClaims, because their number grows with the cluster,
 // so nothing would show that a copy is outdated. A status is always written after its object is created.
-func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
+func (c *ipamClaimTracker) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
 	name, ok := pod.IPAMClaims[q.Interface]
 	if !ok {
 		return none, nil
 	}
-	ipamClaim, err := a.fetchIPAMClaim(ctx, pod, q.Interface, name)
+	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, q.Interface, name)
 	if ipamClaim == nil {
 		return none, err
 	}
 	// Before the ADD, only the name of the NetworkAttachmentDefinition is known.
 	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])
-	if ipamClaim.Spec.Network != network && a.keepsAddressesWithoutIPAMClaim(pod, ipamClaim) {
+	if ipamClaim.Spec.Network != network && c.keepsAddressesWithoutIPAMClaim(pod, ipamClaim) {
 		return none, nil
 	}
 	if q.Network != "" && ipamClaim.Spec.Network != q.Network {
 		// Only an ADD in the IPAMClaim's own network may change its status.
-		a.ipamClaims.recordAddResult(pod, q.Interface, nil)
+		c.recordAddResult(pod, q.Interface, nil)
 		return none, invalidConfigError(fmt.Errorf(
 			"IPAMClaim %s is for network %q (spec.network), and interface %s is in %q: remove the claim's finalizers and delete it, and the next claim gets an address of this network",
 			ipamClaim.Name, ipamClaim.Spec.Network, q.Interface, q.Network))
@@ -115,15 +121,15 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddR
 // keepsAddressesWithoutIPAMClaim reports whether the pod's virtual machine is served without the IPAMClaim if the
 // IPAMClaim is for another network. That applies to a generated IPAMClaim, because the ipam-extensions do not
 // update it when the machine changes its network. The controller deletes it once its address is unused.
-func (a *Agent) keepsAddressesWithoutIPAMClaim(pod *selection.Pod, ipamClaim *ipamclaim.IPAMClaim) bool {
+func (c *ipamClaimTracker) keepsAddressesWithoutIPAMClaim(pod *selection.Pod, ipamClaim *ipamclaim.IPAMClaim) bool {
 	owner := ipamClaim.OwningMachine()
-	return owner != nil && owner.Name == pod.Machine && a.config.Identities().Machines
+	return owner != nil && owner.Name == pod.Machine && c.config.Identities().Machines
 }
 
 // findGeneratedIPAMClaimName returns the name of the IPAMClaim that the ipam-extensions generate for an interface
 // of the pod's virtual machine. The result is empty if the machine's networks do not show the interface.
-func (a *Agent) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.Pod, ifname string) (string, error) {
-	networks, err := a.fetchMachineNetworks(ctx, pod)
+func (c *ipamClaimTracker) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.Pod, ifname string) (string, error) {
+	networks, err := fetchMachineNetworks(ctx, c.Kube, pod)
 	for i, n := range slices.DeleteFunc(networks, func(n kubevirt.Network) bool { return n.Primary }) {
 		if ifname == selection.KubeVirtInterfaceName(n.Name) || ifname == selection.OrdinalInterfaceName(i+1) {
 			return ipamclaim.GeneratedName(pod.Machine, n.Name), nil
@@ -136,9 +142,9 @@ func (a *Agent) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.P
 // after the interface. Interfaces of a virtual machine that share one reference each get their generated
 // IPAMClaim. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with manifests of
 // earlier releases.
-func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
+func (c *ipamClaimTracker) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
 	if pod.Machine != "" && pod.SharesIPAMClaimReference(ifname) && !pod.IsIPAMClaimNamedAfterInterface(name, ifname) {
-		generated, err := a.findGeneratedIPAMClaimName(ctx, pod, ifname)
+		generated, err := c.findGeneratedIPAMClaimName(ctx, pod, ifname)
 		if err != nil {
 			return nil, fmt.Errorf("find the IPAMClaim of interface %s: %w", ifname, err)
 		}
@@ -151,14 +157,14 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, errRetrySoon)
 	}
 	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
-	found, err := a.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
+	found, err := c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
 	if apierrors.IsForbidden(err) {
 		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
 		// API server is past that stage.
-		if _, err := a.ownNode.fetch(ctx); err != nil {
+		if _, err := c.ownNode.fetch(ctx); err != nil {
 			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 		}
-		if found, err = a.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
+		if found, err = c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
 			return nil, nil
 		}
 	}
@@ -176,14 +182,14 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 }
 
 // findIPAMClaim returns the first selected IPAMClaim whose name is wanted, or nil.
-func (a *Agent) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
+func (c *ipamClaimTracker) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
 	select {
-	case a.ipamClaims.reads <- struct{}{}:
-		defer func() { <-a.ipamClaims.reads }()
+	case c.reads <- struct{}{}:
+		defer func() { <-c.reads }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	_, err = bounded.List(ctx, a.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
+	_, err = bounded.List(ctx, c.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
 		if isWanted(listed.Name) {
 			found = listed
 		}
@@ -192,27 +198,27 @@ func (a *Agent) findIPAMClaim(ctx context.Context, namespace string, o metav1.Li
 	return found, err
 }
 
-// runIPAMClaimWriter keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.
-func (a *Agent) runIPAMClaimWriter(ctx context.Context) error {
-	for pause := time.Duration(0); clock.Sleep(ctx, pause, a.ipamClaims.wake); {
-		pause = a.writeDueIPAMClaimStatuses(ctx)
+// run keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.
+func (c *ipamClaimTracker) run(ctx context.Context) error {
+	for pause := time.Duration(0); clock.Sleep(ctx, pause, c.wake); {
+		pause = c.writeDueStatuses(ctx)
 	}
 	return nil
 }
 
-// writeDueIPAMClaimStatuses writes the status of each IPAMClaim whose write is due, and returns the pause
+// writeDueStatuses writes the status of each IPAMClaim whose write is due, and returns the pause
 // until the next call.
-func (a *Agent) writeDueIPAMClaimStatuses(ctx context.Context) time.Duration {
+func (c *ipamClaimTracker) writeDueStatuses(ctx context.Context) time.Duration {
 	pause := ipamClaimResyncPeriod
-	for _, cached := range a.pods.informer.All() {
+	for _, cached := range c.pods.informer.All() {
 		if !identity.RefersToIPAMClaim(cached) {
 			continue
 		}
-		pod := a.decodePod(cached)
+		pod := selection.DecodePod(cached, c.config.Identities())
 		for ifname, name := range pod.IPAMClaims {
-			if err := a.writeIPAMClaimStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
-				a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
-				a.ipamClaims.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
+			if err := c.writeStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
+				c.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
+				c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
 				pause = ipamClaimRetryPause
 			}
 		}
@@ -220,28 +226,28 @@ func (a *Agent) writeDueIPAMClaimStatuses(ctx context.Context) time.Duration {
 	return pause
 }
 
-// writeIPAMClaimStatusIfDue writes the status of one IPAMClaim if a write is due. During a live migration,
+// writeStatusIfDue writes the status of one IPAMClaim if a write is due. During a live migration,
 // only the node that has the lease writes it.
-func (a *Agent) writeIPAMClaimStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
+func (c *ipamClaimTracker) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
 	var due bool
 	var addErr error
-	a.ipamClaims.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
-		if due, addErr = !a.Now().Before(s.nextWrite), s.addErr; due {
-			s.nextWrite = a.Now().Add(ipamClaimResyncPeriod)
+	c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
+		if due, addErr = !c.Now().Before(s.nextWrite), s.addErr; due {
+			s.nextWrite = c.Now().Add(ipamClaimResyncPeriod)
 		}
 	})
 	if !due || !cluster.WouldRecreateSandbox(pod.Object) {
 		return nil
 	}
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	assigned, err := a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool {
+	assigned, err := assignedPrefixesAndRoutes(c.lessee, func(e *lease.Entry) bool {
 		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil
 	if err != nil || nothingToReport {
 		return err
 	}
-	ipamClaim, err := a.fetchIPAMClaim(ctx, pod, ifname, name)
+	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, ifname, name)
 	if errors.Is(err, errRetrySoon) || apierrors.IsNotFound(err) {
 		return nil
 	}
@@ -251,7 +257,7 @@ func (a *Agent) writeIPAMClaimStatusIfDue(ctx context.Context, pod *selection.Po
 	was := ipamClaim.Status
 	ipamClaim.Status = ipamClaimStatusAfterAdd(ipamClaim, pod.Object.Name, assigned, addErr)
 	if !reflect.DeepEqual(was, ipamClaim.Status) {
-		_, err = a.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
+		_, err = c.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
 	}
 	return err
 }

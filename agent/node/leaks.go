@@ -12,13 +12,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/agent/internal/history"
 	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -31,7 +36,7 @@ import (
 // sandbox any more. A finished pod without a DEL may still have a sandbox: no process runs in it, but its
 // network stack answers for the address.
 //
-// [Agent.releaseLeakedAddresses] handles the remaining cases: addresses whose DEL was lost or came before a
+// [leakCollector.check] handles the remaining cases: addresses whose DEL was lost or came before a
 // late ADD, addresses of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the
 // network namespaces of the sandboxes (netns.go), the addresses are released when the last namespace is gone,
 // and not before.
@@ -61,20 +66,34 @@ const (
 	maxKubeletLeaseAge = 40 * time.Second
 )
 
-// addressLeakTracker records when the addresses of pods that are gone or finished may be released.
-type addressLeakTracker struct {
-	now func() time.Time
-	// wake requests a call of [Agent.releaseLeakedAddresses].
+// leakCollector releases the addresses of pods that are gone or finished, and whose DEL never came.
+//
+//   - A cache only raises the suspicion. A quorum read of the pod, or the kubelet's report that it has finished, decides.
+//   - No address is released by a timer while a network namespace of its pod is seen to exist.
+//   - A pod has a timer from its deletion, or from the first check that suspects it, until it has no address.
+//
+// mu guards timers, and is not held during any other call.
+type leakCollector struct {
+	*daemon.Daemon
+	config          *daemon.Config
+	node            lease.Node
+	lessee          *lease.Lessee
+	assignments     *history.Recorder
+	releases        releaseReporter
+	leftover        prometheus.Gauge
+	pods            *podCache
+	ownNode         *localNodeCache
+	netns           netnsDir
+	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
+
+	// wake requests a check.
 	wake chan struct{}
 	// pollingSandboxes is set while the agent polls the network namespaces of pods that are gone or finished.
 	// Leak checks then run more often than once per leakCheckPeriod.
 	pollingSandboxes atomic.Bool
-	// configuredReleaseDelay is a delay that the administrator has configured. It lengthens every wait before
-	// the release of a leaked address.
-	configuredReleaseDelay time.Duration
 
 	mu sync.Mutex
-	// timers holds the release timer of each pod, by UID.
+	// timers holds the release timer of each pod, by UID. The administrator's GC.Delay lengthens each first wait.
 	timers map[string]addressReleaseTimer
 }
 
@@ -87,14 +106,10 @@ type addressReleaseTimer struct {
 	containersEnded bool
 }
 
-func newAddressLeakTracker(now func() time.Time, delay time.Duration) *addressLeakTracker {
-	return &addressLeakTracker{now: now, wake: make(chan struct{}, 1), configuredReleaseDelay: delay, timers: map[string]addressReleaseTimer{}}
-}
-
 // recordPodDeletion starts the release timer of a deleted pod. If the pod had finished, the timer does not
 // include time for its containers to stop.
-func (l *addressLeakTracker) recordPodDeletion(pod *corev1.Pod) {
-	r := addressReleaseTimer{wait: l.configuredReleaseDelay, containersEnded: cluster.AllContainersFinished(pod)}
+func (l *leakCollector) recordPodDeletion(pod *corev1.Pod) {
+	r := addressReleaseTimer{wait: l.config.GC.Delay.Duration, containersEnded: cluster.AllContainersFinished(pod)}
 	if !r.containersEnded {
 		r.wait += gracePeriodOf(pod) + podTearDownTimeMargin
 	}
@@ -102,10 +117,10 @@ func (l *addressLeakTracker) recordPodDeletion(pod *corev1.Pod) {
 }
 
 // startReleaseTimer starts or restarts the release timer of a pod.
-func (l *addressLeakTracker) startReleaseTimer(uid string, r addressReleaseTimer) {
+func (l *leakCollector) startReleaseTimer(uid string, r addressReleaseTimer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r.due = l.now().Add(r.wait)
+	r.due = l.Now().Add(r.wait)
 	l.timers[uid] = r
 }
 
@@ -119,56 +134,35 @@ func gracePeriodOf(pod *corev1.Pod) time.Duration {
 
 // getOrStartReleaseTimer returns the release timer of a pod, and whether it has expired. If the pod has no
 // timer yet, one starts now: the pod may have been deleted at any time before this agent started.
-func (l *addressLeakTracker) getOrStartReleaseTimer(uid string, wait time.Duration) (r addressReleaseTimer, due bool) {
+func (l *leakCollector) getOrStartReleaseTimer(uid string, wait time.Duration) (r addressReleaseTimer, due bool) {
 	l.mu.Lock()
 	r, known := l.timers[uid]
 	l.mu.Unlock()
 	if !known {
-		r = addressReleaseTimer{wait: wait + l.configuredReleaseDelay}
+		r = addressReleaseTimer{wait: wait + l.config.GC.Delay.Duration}
 		l.startReleaseTimer(uid, r)
 		return r, r.wait <= 0
 	}
-	return r, !l.now().Before(r.due)
+	return r, !l.Now().Before(r.due)
 }
 
-// podFinishedBeforeDeletion reports whether a pod had finished when its object was deleted.
-func (l *addressLeakTracker) podFinishedBeforeDeletion(uid string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.timers[uid].containersEnded
-}
+// triggerLeakCheck requests a call of [leakCollector.check] as soon as possible.
+func (l *leakCollector) triggerLeakCheck() { clock.Wake(l.wake) }
 
-// cancelReleaseTimer drops the release timer of a pod that turned out to exist.
-func (l *addressLeakTracker) cancelReleaseTimer(uid string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.timers, uid)
-}
-
-// pruneTimers drops the release timers of pods that have no addresses.
-func (l *addressLeakTracker) pruneTimers(entriesByPodUID map[string][]lease.Entry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.timers, func(uid string, _ addressReleaseTimer) bool { return len(entriesByPodUID[uid]) == 0 })
-}
-
-// triggerLeakCheck requests a call of [Agent.releaseLeakedAddresses] as soon as possible.
-func (l *addressLeakTracker) triggerLeakCheck() { clock.Wake(l.wake) }
-
-// runLeakChecks calls [Agent.releaseLeakedAddresses] once per leakCheckPeriod until ctx ends. The calls are more
+// run calls [leakCollector.check] once per leakCheckPeriod until ctx ends. The calls are more
 // frequent while a pod that has ended still has addresses.
-func (a *Agent) runLeakChecks(ctx context.Context) error {
+func (l *leakCollector) run(ctx context.Context) error {
 	for pause := leakCheckPeriod; ; {
-		if err := a.releaseLeakedAddresses(ctx); err != nil && ctx.Err() == nil {
-			a.Log.Warn("find leaked addresses", "outcome", "error", "err", err)
+		if err := l.check(ctx); err != nil && ctx.Err() == nil {
+			l.Log.Warn("find leaked addresses", "outcome", "error", "err", err)
 		}
-		if !a.leaks.pollingSandboxes.Load() {
+		if !l.pollingSandboxes.Load() {
 			pause = leakCheckPeriod
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-a.leaks.wake:
+		case <-l.wake:
 			pause = firstLeakCheckPause
 		case <-time.After(pause):
 			pause = min(2*pause, leakCheckPeriod)
@@ -176,17 +170,17 @@ func (a *Agent) runLeakChecks(ctx context.Context) error {
 	}
 }
 
-// releaseLeakedAddresses releases the addresses of pods that are gone or finished and whose DEL never came. A
+// check releases the addresses of pods that are gone or finished and whose DEL never came. A
 // quorum read of the pod confirms each leak.
-func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
-	live, ok := a.pods.podsByNamespaceAndUID()
+func (l *leakCollector) check(ctx context.Context) error {
+	live, ok := l.pods.podsByNamespaceAndUID()
 	if !ok {
 		return nil
 	}
-	a.assignments.EndAssignmentsOfEndedPods()
+	l.assignments.EndAssignmentsOfEndedPods()
 	var uids []string
 	ofPod := map[string][]lease.Entry{}
-	for _, e := range a.lessee.Entries() {
+	for _, e := range l.lessee.Entries() {
 		if uid := e.Owner.PodUID; e.State == lease.Assigned || e.State == lease.Placing {
 			if len(ofPod[uid]) == 0 {
 				uids = append(uids, uid)
@@ -199,161 +193,148 @@ func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
 	for _, uid := range uids {
 		if pod := live[ofPod[uid][0].Namespace+"/"+uid]; pod == nil || cluster.AllContainersFinished(pod) {
 			left += len(ofPod[uid])
-			seen := a.netns.groupSandboxesByExistence(ofPod[uid])
+			seen := l.netns.groupSandboxesByExistence(ofPod[uid])
 			looking = looking || len(seen.present)+len(seen.gone) > 0
-			errs = append(errs, a.releasePodAddressesIfLeaked(ctx, pod, ofPod[uid], seen))
+			errs = append(errs, l.releasePodAddressesIfLeaked(ctx, pod, ofPod[uid], seen))
 		}
 	}
-	a.leaks.pollingSandboxes.Store(looking)
-	a.metrics.Leftover.Set(float64(left))
-	a.leaks.pruneTimers(ofPod)
-	return errors.Join(append(errs, a.lessee.Search(ctx, a.findInSandboxes))...)
+	l.pollingSandboxes.Store(looking)
+	l.leftover.Set(float64(left))
+	l.mu.Lock()
+	maps.DeleteFunc(l.timers, func(uid string, _ addressReleaseTimer) bool { return len(ofPod[uid]) == 0 })
+	l.mu.Unlock()
+	return errors.Join(append(errs, l.lessee.Search(ctx, l.findInSandboxes))...)
 }
 
 // releasePodAddressesIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not
 // in the informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are
 // released at once. If the agent cannot see the namespaces, the addresses are released after a timeout.
-func (a *Agent) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
+func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
 	uid := entries[0].Owner.PodUID
-	defer a.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
+	defer l.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
 	if len(sandboxes.present) == 0 {
-		if err := a.releaseDRANETAddressesIfFinished(pod, entries); err != nil {
+		if err := l.releaseDRANETAddressesIfFinished(pod, entries); err != nil {
 			return err
 		}
 	}
 	if sandboxes.allGone() {
-		return a.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
+		return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
 	}
-	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > minLeakedAddressAge })
+	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return l.Now().Sub(e.Since) > minLeakedAddressAge })
 	switch {
 	case old < 0:
 	case pod == nil:
-		return a.releaseAddressesOfDeletedPod(ctx, uid, entries[old], sandboxes.present)
-	case a.config.GC.ZombieOnReadyNode:
-		return a.releaseAddressesOfFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
+		return l.releaseAddressesOfDeletedPod(ctx, uid, entries[old], sandboxes.present)
+	case l.config.GC.ZombieOnReadyNode:
+		return l.releaseAddressesOfFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
 	case len(sandboxes.present) == 0:
-		return a.releaseAddressesThatNoSandboxHas(ctx, uid, entries)
+		return l.releaseAddressesThatNoSandboxHas(ctx, uid, entries)
 	}
 	return nil
 }
 
 // releaseAddressesOfGoneSandboxes releases the addresses of a pod whose sandboxes are gone, if the pod does not
 // exist or has finished.
-func (a *Agent) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
-	pod, err := a.fetchPod(ctx, e)
+func (l *leakCollector) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
+	pod, err := l.pods.fetchPodOfEntry(ctx, e)
 	if err != nil {
 		return err
 	}
-	if a.isLocalPodWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
+	if l.pods.isLocalPodWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
 		return nil
 	}
-	return a.reportReleasedLeakedAddresses(a.lessee.ReleaseGone(uid, sandboxes))
+	return l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
 }
 
 // releaseAddressesThatNoSandboxHas releases the addresses that a finished pod has by a rebuilt journal, unless the container
 // node-network finds one of them in a sandbox. Their DEL may have come before the journal was lost.
-func (a *Agent) releaseAddressesThatNoSandboxHas(ctx context.Context, uid string, entries []lease.Entry) error {
+func (l *leakCollector) releaseAddressesThatNoSandboxHas(ctx context.Context, uid string, entries []lease.Entry) error {
 	var addrs []netip.Addr
 	for _, e := range entries {
 		if slices.Contains(e.Sandboxes(), lease.UnknownSandbox) {
 			addrs = append(addrs, e.Addr)
 		}
 	}
-	if a.findInSandboxes == nil || len(addrs) == 0 {
+	if l.findInSandboxes == nil || len(addrs) == 0 {
 		return nil
 	}
-	if found, err := a.findInSandboxes(ctx, addrs); err != nil || len(found) > 0 {
+	if found, err := l.findInSandboxes(ctx, addrs); err != nil || len(found) > 0 {
 		return err
 	}
-	return a.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], []string{lease.UnknownSandbox})
-}
-
-// isLocalPodWithUID reports whether pod, which may be nil, has the given UID and is bound to this node.
-func (a *Agent) isLocalPodWithUID(pod *corev1.Pod, uid string) bool {
-	return pod != nil && identity.RuntimePodUID(pod) == uid && pod.Spec.NodeName == a.node.Name
+	return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], []string{lease.UnknownSandbox})
 }
 
 // releaseAddressesOfDeletedPod releases the addresses of a pod that is not in the informer's cache. It first
 // makes sure that the pod does not exist, and that its containers have had time to stop. left lists the pod's
 // sandboxes that still exist. The addresses stay assigned until that list is empty.
-func (a *Agent) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
-	r, due := a.leaks.getOrStartReleaseTimer(uid, defaultGracePeriod+podTearDownTimeMargin)
+func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
+	r, due := l.getOrStartReleaseTimer(uid, defaultGracePeriod+podTearDownTimeMargin)
 	if !due {
 		return nil
 	}
-	pod, err := a.fetchPod(ctx, e)
+	pod, err := l.pods.fetchPodOfEntry(ctx, e)
 	if err != nil {
 		return err
 	}
-	if a.isLocalPodWithUID(pod, uid) {
-		a.leaks.cancelReleaseTimer(uid)
+	if l.pods.isLocalPodWithUID(pod, uid) {
+		l.mu.Lock()
+		delete(l.timers, uid)
+		l.mu.Unlock()
 		return nil
 	}
 	if !r.containersEnded {
-		if ready, err := a.isKubeletResponsive(ctx); err != nil || !ready {
-			a.leaks.startReleaseTimer(uid, r) // The timer restarts, so the kubelet gets the whole wait again.
+		if ready, err := l.isKubeletResponsive(ctx); err != nil || !ready {
+			l.startReleaseTimer(uid, r) // The timer restarts, so the kubelet gets the whole wait again.
 			return err
 		}
 	}
 	if len(left) > 0 {
-		a.warnOfLeftoverSandboxes(e, left)
+		l.warnOfLeftoverSandboxes(e, left)
 		return nil
 	}
-	return a.releaseAllAddressesOfPod(uid)
+	return l.reportReleased(l.lessee.ReleasePod(uid))
 }
 
 // releaseAddressesOfFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is
 // called only if the administrator has enabled such releases. left lists the pod's sandboxes that still
 // exist. The addresses stay assigned until that list is empty.
-func (a *Agent) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
-	if _, due := a.leaks.getOrStartReleaseTimer(uid, wait); !due {
+func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
+	if _, due := l.getOrStartReleaseTimer(uid, wait); !due {
 		return nil
 	}
-	pod, err := a.fetchPod(ctx, e)
+	pod, err := l.pods.fetchPodOfEntry(ctx, e)
 	if err != nil || pod == nil || identity.RuntimePodUID(pod) != uid || !cluster.AllContainersFinished(pod) {
 		return err // The next check handles a pod that has been deleted meanwhile.
 	}
 	if len(left) > 0 {
-		a.warnOfLeftoverSandboxes(e, left)
+		l.warnOfLeftoverSandboxes(e, left)
 		return nil
 	}
-	return a.releaseAllAddressesOfPod(uid)
+	return l.reportReleased(l.lessee.ReleasePod(uid))
 }
 
 // warnOfLeftoverSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event
 // on the Node. The warning is repeated after [leftoverSandboxWarningPeriod].
-func (a *Agent) warnOfLeftoverSandboxes(e lease.Entry, sandboxIDs []string) {
-	a.leaks.startReleaseTimer(e.Owner.PodUID, addressReleaseTimer{wait: leftoverSandboxWarningPeriod, containersEnded: true})
+func (l *leakCollector) warnOfLeftoverSandboxes(e lease.Entry, sandboxIDs []string) {
+	l.startReleaseTimer(e.Owner.PodUID, addressReleaseTimer{wait: leftoverSandboxWarningPeriod, containersEnded: true})
 	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(sandboxIDs, " ")
-	a.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
-	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "SandboxLeft",
+	l.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
+	l.Events.Eventf(kube.NodeReference(l.node.Name, l.node.UID), corev1.EventTypeWarning, "SandboxLeft",
 		"%s stays in use: pod %s is gone or has finished, but its sandbox still has a network namespace. End it with: crictl stopp %s", e.Addr, pod, ids)
-}
-
-// fetchPod gets the pod of a journal entry with a quorum read. It returns nil if the pod does not exist.
-func (a *Agent) fetchPod(ctx context.Context, e lease.Entry) (*corev1.Pod, error) {
-	pod, err := a.pods.client.Pods(e.Namespace).Get(ctx, e.PodName(), metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read pod %s/%s, which may have leaked an address: %w", e.Namespace, e.PodName(), err)
-	}
-	return pod, nil
 }
 
 // isKubeletResponsive reports whether the Node is ready and the kubelet has renewed its Lease lately, using
 // quorum reads. The Lease matters because some clusters wait minutes before they mark a Node NotReady
 // (--node-monitor-grace-period of kube-controller-manager). The kubelet and the agent use the same clock.
-func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
-	node, err := a.ownNode.fetch(ctx)
+func (l *leakCollector) isKubeletResponsive(ctx context.Context) (bool, error) {
+	node, err := l.ownNode.fetch(ctx)
 	if err != nil {
 		return false, fmt.Errorf("find out whether the node's kubelet answers: %w", err)
 	}
 	if cluster.NodeReadyStatus(node) != corev1.ConditionTrue {
 		return false, nil
 	}
-	beat, err := a.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, a.node.Name, metav1.GetOptions{})
+	beat, err := l.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, l.node.Name, metav1.GetOptions{})
 	// The kubelet counts as responsive if its Lease is missing or unreadable. The Helm chart of an earlier
 	// Holdfast version does not grant permission to read the Lease.
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
@@ -362,19 +343,45 @@ func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("find out whether the node's kubelet answers: %w", err)
 	}
-	return beat.Spec.RenewTime == nil || a.Now().Sub(beat.Spec.RenewTime.Time) < maxKubeletLeaseAge, nil
+	return beat.Spec.RenewTime == nil || l.Now().Sub(beat.Spec.RenewTime.Time) < maxKubeletLeaseAge, nil
 }
 
-// releaseAllAddressesOfPod releases all addresses of a pod.
-func (a *Agent) releaseAllAddressesOfPod(uid string) error {
-	return a.reportReleasedLeakedAddresses(a.lessee.ReleasePod(uid))
-}
-
-// reportReleasedLeakedAddresses counts addresses that were released without a CNI DEL, and triggers
-// the updates of leases and SpiderEndpoints. It returns err unchanged, so that a caller can pass it both
-// results of a release.
-func (a *Agent) reportReleasedLeakedAddresses(released []lease.Entry, err error) error {
-	a.metrics.CountReleasedAddresses(metrics.ReleasedWithoutDel, released)
-	a.triggerWorkAfterAddressRelease(released)
+// reportReleased reports addresses that were released without a CNI DEL. It returns err
+// unchanged, so that a caller can pass it both results of a release.
+func (l *leakCollector) reportReleased(released []lease.Entry, err error) error {
+	l.releases.report(metrics.ReleasedWithoutDel, released)
 	return err
+}
+
+// releaseDRANETAddressesIfFinished releases the addresses of a pod's DRANET NICs once the kubelet has
+// reported the pod as finished. The agent does this because DRANET never retries a failed release. The
+// release is safe, because the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil
+// if the pod is gone. After a forced deletion, the NICs' addresses are released as late as the pod's other
+// addresses.
+func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) error {
+	uid := entries[0].Owner.PodUID
+	l.mu.Lock()
+	finished := l.timers[uid].containersEnded
+	l.mu.Unlock()
+	if pod != nil {
+		finished = cluster.AllContainersFinished(pod)
+	}
+	if !finished {
+		return nil
+	}
+	var sandboxes []string
+	for _, e := range entries {
+		if dranet.IsDRAInterfaceName(e.Owner.Interface) && !e.SandboxUnknown() {
+			sandboxes = append(sandboxes, e.Sandboxes()...)
+		}
+	}
+	if len(sandboxes) == 0 {
+		return nil
+	}
+	return l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
+}
+
+// explainReleasesOfPod sets the reason that is logged for the addresses of a pod, until done is called.
+func (l *leakCollector) explainReleasesOfPod(reason assignment.Reason, uid string) (done func()) {
+	return l.assignments.ExplainReleases(reason, func(e *lease.Entry) bool { return e.Owner.PodUID == uid })
 }

@@ -34,6 +34,7 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 	s.node(t, "seen")
 	l := s.begin(t, "seen", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
+	l.leaks.netns = l.netns
 	for name, test := range map[string]struct {
 		end  func(pod *corev1.Pod)
 		want lease.State
@@ -46,13 +47,13 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 		addr, netns := l.giveSeen(t, pod, "10.94.0.1-10.94.0.9")
 		test.end(pod)
 		for range 3 {
-			if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s while there is the sandbox, %v", name, l.state(addr), err)
 			}
 			l.clock.pass(time.Hour)
 		}
 		removeName(t, netns)
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != test.want {
+		if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != test.want {
 			t.Errorf("%s: %s after the sandbox is gone, %v, want %s at once", name, l.state(addr), err, test.want)
 		}
 	}
@@ -63,14 +64,15 @@ func TestPodKeepsItsAddressWhileItLives(t *testing.T) {
 	s.node(t, "lives")
 	l := s.begin(t, "lives", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
+	l.leaks.netns = l.netns
 	pod := l.bear(t, "lives", false)
 	addr, netns := l.giveSeen(t, pod, "10.95.0.1-10.95.0.9")
 	removeName(t, netns) // its next sandbox is about to come
-	if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that lives is %s, %v", l.state(addr), err)
 	}
 	// The watch may lag behind the API server, which knows the pod.
-	if err := l.releaseAddressesOfGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.leaks.releaseAddressesOfGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that the watch does not show is %s, %v", l.state(addr), err)
 	}
 }
@@ -80,12 +82,13 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	s.node(t, "outlived")
 	l := s.begin(t, "outlived", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
+	l.leaks.netns = l.netns
 	pod := l.bear(t, "outlived", false)
 	addr, netns := l.giveSeen(t, pod, "10.96.0.1-10.96.0.9")
 	l.vanish(t, pod.Name)
 	for range 20 {
 		l.clock.pass(2 * time.Second)
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
+		if err := l.leaks.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +97,7 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	}
 	for range 100 {
 		l.clock.pass(2 * time.Second)
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
+		if err := l.leaks.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -117,7 +120,7 @@ func TestKubeletThatDoesNotRenewItsLeaseIsSilent(t *testing.T) {
 	a := s.agent(t, "beating", clock)
 	answers := func(when string, want bool) {
 		t.Helper()
-		if is, err := a.isKubeletResponsive(t.Context()); err != nil || is != want {
+		if is, err := a.leaks.isKubeletResponsive(t.Context()); err != nil || is != want {
 			t.Errorf("%s, the kubelet answers: %t, %v, want %t", when, is, err, want)
 		}
 	}

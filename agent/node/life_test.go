@@ -610,7 +610,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		ready(corev1.ConditionUnknown)
 		for range 3 {
 			l.clock.pass(time.Hour)
-			if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s on a node whose kubelet does not answer, %v", name, l.state(addr), err)
 			}
 		}
@@ -618,7 +618,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		began := l.clock.now()
 		for l.state(addr) == lease.Assigned {
 			l.clock.pass(time.Second)
-			if err := l.releaseLeakedAddresses(t.Context()); err != nil {
+			if err := l.leaks.check(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if l.clock.now().Sub(began) > 10*time.Minute {
@@ -644,7 +644,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.status(t, pod, corev1.PodSucceeded)
 	for range 3 {
 		l.clock.pass(time.Hour)
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
+		if err := l.leaks.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -655,7 +655,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.vanish(t, "no-del") // as its owner's clean-up does
 	// The watch tells of the end soon after it has stopped to show the pod.
 	within(t, func() string {
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Cooling {
+		if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Cooling {
 			return fmt.Sprintf("%s is %s after the pod is gone that had finished, %v", addr, l.state(addr), err)
 		}
 		return ""
@@ -674,7 +674,7 @@ func TestFinishedPodWithoutDELLosesItsAddressWhereAsked(t *testing.T) {
 	l.clock.pass(time.Hour)
 	began := l.clock.now()
 	for l.state(addr) == lease.Assigned && l.clock.now().Sub(began) < time.Hour {
-		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
+		if err := l.leaks.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		l.clock.pass(time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -15,8 +16,8 @@ import (
 
 // fetchMachineNetworks returns the networks of the pod's VirtualMachineInstance. It returns none if the instance
 // is gone, or if the agent lacks the RBAC permission, as with manifests of earlier releases.
-func (a *Agent) fetchMachineNetworks(ctx context.Context, pod *selection.Pod) ([]kubevirt.Network, error) {
-	machine, err := kubevirt.FetchMachine(ctx, a.Kube.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
+func fetchMachineNetworks(ctx context.Context, clients *kube.Clients, pod *selection.Pod) ([]kubevirt.Network, error) {
+	machine, err := kubevirt.FetchMachine(ctx, clients.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return nil, nil
 	}
@@ -31,7 +32,7 @@ func (a *Agent) isInterfacePassedToMachine(ctx context.Context, pod *selection.P
 	if pod.Machine == "" || q.Interface != cluster.FirstInterface || q.Link == "" || identity.UsesMasquerade(pod.Object) {
 		return byAnnotations, nil
 	}
-	networks, err := a.fetchMachineNetworks(ctx, pod)
+	networks, err := fetchMachineNetworks(ctx, a.Kube, pod)
 	if len(networks) == 0 {
 		return byAnnotations, err
 	}

@@ -139,7 +139,7 @@ func (a *Agent) recordPodWarningEvents(s *assignmentOutcome) {
 	if s.selected.Last && len(s.selected.Routes) > 0 {
 		var err error
 		uid := s.addresses[0].Owner.PodUID
-		if s.podAddresses, err = a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
+		if s.podAddresses, err = assignedPrefixesAndRoutes(a.lessee, func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
 			s.selected.Routes = nil // It is unknown which routes were dropped.
 		}
 	}

@@ -158,7 +158,7 @@ func (a *Agent) evictAddressesInFormerSubnets() {
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.BelongsToVirtualMachine() }) {
 		name := poolStoredWith(&e)
 		pool, ok := a.pools.Get(name)
-		if !ok || node == nil || a.hasLivePod(&e) {
+		if !ok || node == nil || a.pods.hasLivePod(&e) {
 			continue
 		}
 		if reason := selection.MayHave(&selection.Input{Node: node}, selection.Kept, pool, e.Addr); reason != "" && a.lessee.Evict(e) {

@@ -157,8 +157,8 @@ func (p *podCache) podsByNamespaceAndUID() (pods map[string]*corev1.Pod, ok bool
 }
 
 // hasLivePod reports whether the pod of a journal entry is in the cache and has not finished.
-func (a *Agent) hasLivePod(e *lease.Entry) bool {
-	pod, ok := a.pods.cached(e.Namespace, e.PodName())
+func (p *podCache) hasLivePod(e *lease.Entry) bool {
+	pod, ok := p.cached(e.Namespace, e.PodName())
 	return ok && identity.RuntimePodUID(pod) == e.Owner.PodUID && !cluster.AllContainersFinished(pod)
 }
 
@@ -225,4 +225,21 @@ func (a *Agent) watchPods(ctx context.Context) error {
 				a.endpoints.Enqueue(pod.Namespace, id.Name)
 			}
 		})
+}
+
+// fetchPodOfEntry gets the pod of a journal entry with a quorum read. It returns nil if the pod does not exist.
+func (p *podCache) fetchPodOfEntry(ctx context.Context, e lease.Entry) (*corev1.Pod, error) {
+	pod, err := p.client.Pods(e.Namespace).Get(ctx, e.PodName(), metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read pod %s/%s, which may have leaked an address: %w", e.Namespace, e.PodName(), err)
+	}
+	return pod, nil
+}
+
+// isLocalPodWithUID reports whether pod, which may be nil, has the given UID and is bound to this node.
+func (p *podCache) isLocalPodWithUID(pod *corev1.Pod, uid string) bool {
+	return pod != nil && identity.RuntimePodUID(pod) == uid && pod.Spec.NodeName == p.node
 }

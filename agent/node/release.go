@@ -70,17 +70,17 @@ func (a *Agent) endIPConflictQuarantine(q *cni.ReleaseRequest) (*cni.ReleaseResu
 }
 
 // releaseAssignedAddressIfLeaked releases all addresses of a pod that does not exist or has finished, and whose
-// sandboxes are gone. [Agent.releaseLeakedAddresses] would do the same at its next check.
+// sandboxes are gone. [leakCollector.check] would do the same at its next check.
 func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
 	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
-	pod, err := a.fetchPod(ctx, e)
+	pod, err := a.pods.fetchPodOfEntry(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	if a.isLocalPodWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
+	if a.pods.isLocalPodWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
 		return &cni.ReleaseResult{Reason: "pod " + name + " has it: delete the pod"}, nil
 	}
-	if !a.isLocalPodWithUID(pod, uid) {
+	if !a.pods.isLocalPodWithUID(pod, uid) {
 		pod = nil
 	}
 	entries := a.lessee.OfPod(uid)
@@ -96,8 +96,8 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 	case !seen.allGone():
 		return a.releaseRefusalForUnknownSandbox(name), nil
 	case !q.DryRun:
-		defer a.explainReleasesOfPod(assignment.ByCommand, uid)()
-		if err := a.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
+		defer a.leaks.explainReleasesOfPod(assignment.ByCommand, uid)()
+		if err := a.leaks.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
 			return nil, err
 		}
 		if now, ok := a.journalEntryOfAddress(q.Address); ok && now.Owner == e.Owner && now.State == lease.Assigned {

@@ -28,7 +28,7 @@ func (a *Agent) warnIfRenumberedUnderPods(node *corev1.Node) {
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Assigned && !e.BelongsToVirtualMachine() }) {
 		former, poolName, ok := a.findFormerPart(node, &e)
 		name := e.Namespace + "/" + e.Pod
-		if !ok || slices.Contains(pods, name) || !a.hasLivePod(&e) {
+		if !ok || slices.Contains(pods, name) || !a.pods.hasLivePod(&e) {
 			continue
 		}
 		part := fmt.Sprintf("part %d of pool %s", former, poolName)

@@ -106,7 +106,7 @@ func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 			_, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: "net"})
 			return err
 		},
-		"a pod that is gone": func(a *Agent) error { return a.releaseAllAddressesOfPod("u") },
+		"a pod that is gone": func(a *Agent) error { return a.leaks.reportReleased(a.lessee.ReleasePod("u")) },
 	} {
 		var log bytes.Buffer
 		a := offline(t, slog.New(slog.NewJSONHandler(&log, nil)), lease.Entry{

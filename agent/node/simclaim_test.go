@@ -135,7 +135,7 @@ func (h *sim) deleteClaim(m *simMachine) {
 
 func (h *sim) writeClaims(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "status of claims", func(ctx context.Context, a *Agent) error { a.writeDueIPAMClaimStatuses(ctx); return nil }, nil)
+		h.alone(n, "status of claims", func(ctx context.Context, a *Agent) error { a.ipamClaims.writeDueStatuses(ctx); return nil }, nil)
 	}
 }
 

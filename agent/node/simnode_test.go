@@ -200,7 +200,7 @@ func (h *sim) boot(n *simNode) {
 	}
 	a.options.Options = a.Daemon.Options
 	h.followAssignments(n, a)
-	a.leaks, a.netns = newAddressLeakTracker(a.Now, 0), h.seenNetns(n)
+	a.netns = h.seenNetns(n)
 	a.nodeAddresses = func() []netip.Prefix { return nil }
 	a.findInSandboxes = func(_ context.Context, addrs []netip.Addr) ([]netip.Addr, error) { return h.findOn(n, addrs), nil }
 	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.detectEtcdRestoreFromBlock)
@@ -220,7 +220,7 @@ func (h *sim) boot(n *simNode) {
 		a.serving = true
 		h.fill(n, a)
 		h.begin(p, "start", func(ctx context.Context) error {
-			a.replayJournal(p.ctx, fresh)
+			a.replay.run(p.ctx, fresh)
 			if err := a.loadLeases(p.ctx, fresh); err != nil {
 				return err
 			}
@@ -253,7 +253,6 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	a.Agent.pods = &podCache{node: n.name, client: a.Kube, informer: a.pods.informer()}
 	a.ownNode = &localNodeCache{client: a.Kube, name: n.name, informer: own.informer()}
 	a.pools = &poolCache{informer: ippools.informer(), reservedIPs: reserved.informer(), node: a.ownNode.cached}
-	a.ipamClaims = newIPAMClaimTracker()
 	a.surveys = newPoolSurveyWaiter(a.Daemon, a.pools, a.config.Identities())
 	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
 	a.namespaces = &namespaceCache{informer: spaces.informer()}
@@ -287,7 +286,7 @@ func (h *sim) meet(ctx context.Context, n *simNode, a *simAgent) (fresh bool, er
 func (h *sim) fill(n *simNode, a *simAgent) {
 	selector := v1alpha1.LesseeLabelPrefix + a.node.UID
 	mine := newSimCache("ipblocks", func(b *v1alpha1.IPBlock) bool { _, ok := b.Labels[selector]; return ok })
-	a.Agent.blocks = &blockCache{cluster: a.Cluster, selector: selector, informer: mine.informer()}
+	a.blocks.informer = mine.informer()
 	a.watchers = append(a.watchers, mine)
 	for _, w := range a.watchers {
 		version := h.api.Version()
@@ -341,7 +340,7 @@ func (h *sim) alone(n *simNode, what string, run func(context.Context, *Agent) e
 // beat is a heartbeat; an agent whose node is another one ends.
 func (h *sim) beat(n *simNode) {
 	h.alone(n, "heartbeat", func(ctx context.Context, a *Agent) error {
-		_, err := a.heartbeatOnce(ctx)
+		_, err := a.heartbeat.beat(ctx)
 		return err
 	}, func(err error) {
 		if err != nil {
@@ -358,7 +357,7 @@ func (h *sim) upkeep(n *simNode) {
 
 func (h *sim) findLeaks(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.releaseLeakedAddresses(ctx) }, nil)
+		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.leaks.check(ctx) }, nil)
 	}
 }
 

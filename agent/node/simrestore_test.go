@@ -31,7 +31,7 @@ import (
 // seconds, because no promise is made for a node that is cut off all the while. Neither is one
 // for a Node object that is younger than the snapshot.
 
-// simLog hears of the end of [Agent.replayJournal]'s first part.
+// simLog hears of the end of [journalReplay.run]'s first part.
 type simLog struct {
 	slog.Handler
 	node *simNode

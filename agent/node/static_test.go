@@ -26,7 +26,7 @@ func chooses(pool, addr string) map[string]string {
 func TestPodGetsItsChosenAddressFromTheReserveOfAnotherNode(t *testing.T) {
 	s := startServer(t)
 	rich, a := s.readyAgent(t, "reserves-it"), s.readyAgent(t, "asks-for-it")
-	if err := rich.watchBlocks(t.Context()); err != nil {
+	if err := rich.blocks.watch(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.pool(t, rich, "reserved-ahead", v2beta1.IPPoolSpec{Subnet: "10.130.0.0/16", IPs: v2beta1.Ranges{"10.130.1.0-10.130.2.255"}})
