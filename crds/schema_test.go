@@ -273,10 +273,10 @@ func printsSubnetColumns(t *testing.T, s server) {
 		t.Fatal(err)
 	}
 	columns, rows := s.table(t, "SpiderSubnet", "")
-	if diff := cmp.Diff([]string{"NAME", "VERSION", "SUBNET", "ALLOCATED-IP-COUNT", "TOTAL-IP-COUNT"}, columns); diff != "" {
+	if diff := cmp.Diff([]string{"NAME", "VERSION", "SUBNET", "ALLOCATED-IP-COUNT", "TOTAL-IP-COUNT", "IPS"}, columns); diff != "" {
 		t.Error(diff)
 	}
-	if got, want := rows["printed"], "4 10.6.0.0/16 0 10"; got != want {
+	if got, want := rows["printed"], `4 10.6.0.0/16 0 10 ["10.6.168.101-10.6.168.110"]`; got != want {
 		t.Errorf("the subnet prints as %q, want %q", got, want)
 	}
 }
@@ -289,14 +289,14 @@ func printsColumns(t *testing.T, s server) {
 	if err := s.patch(t, pool, "", `{"spec":{"ipVersion":4}}`); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.patch(t, pool, "status", `{"status":{"totalIPCount":10,"allocatedIPCount":2}}`); err != nil {
+	if err := s.patch(t, pool, "status", `{"status":{"totalIPCount":10,"allocatedIPCount":2,"freeIPCount":0,"heldIPCount":8,"waitingPodCount":1}}`); err != nil {
 		t.Fatal(err)
 	}
 	columns, rows := s.table(t, "SpiderIPPool", "")
-	if diff := cmp.Diff([]string{"NAME", "VERSION", "SUBNET", "ALLOCATED-IP-COUNT", "TOTAL-IP-COUNT", "DEFAULT"}, columns); diff != "" {
+	if diff := cmp.Diff([]string{"NAME", "VERSION", "SUBNET", "ALLOCATED-IP-COUNT", "TOTAL-IP-COUNT", "DEFAULT", "FREE", "HELD", "WAITING", "IPS"}, columns); diff != "" {
 		t.Error(diff)
 	}
-	if got, want := rows["test-ippool"], "4 10.6.0.0/16 2 10 false"; got != want {
+	if got, want := rows["test-ippool"], `4 10.6.0.0/16 2 10 false 0 8 1 ["10.6.168.101-10.6.168.110"]`; got != want {
 		t.Errorf("the pool prints as %q, want %q", got, want)
 	}
 

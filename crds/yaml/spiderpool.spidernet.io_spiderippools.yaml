@@ -43,17 +43,14 @@ spec:
     - description: Number of addresses that any node can lease.
       jsonPath: .status.freeIPCount
       name: FREE
-      priority: 10
       type: integer
     - description: Number of addresses that nodes lease for their next pods.
       jsonPath: .status.heldIPCount
       name: HELD
-      priority: 10
       type: integer
     - description: Number of pods that wait for an address, while none is left.
       jsonPath: .status.waitingPodCount
       name: WAITING
-      priority: 10
       type: integer
     - description: Whether pods get no more addresses of the pool.
       jsonPath: .spec.disable
@@ -83,7 +80,6 @@ spec:
     - description: The addresses, before any are excluded.
       jsonPath: .spec.ips
       name: IPS
-      priority: 10
       type: string
     name: v2beta1
     schema:

@@ -44,7 +44,6 @@ spec:
     - description: The addresses, before any are excluded.
       jsonPath: .spec.ips
       name: IPS
-      priority: 10
       type: string
     name: v2beta1
     schema:

@@ -95,10 +95,10 @@ func (d *demo) createStatefulSet(ctx context.Context) error {
 	return nil
 }
 
-// awaitPool waits until the pool's row is the document's, with the number of
+// awaitPool waits until the pool's row begins as the document's, with the number of
 // used addresses.
 func (d *demo) awaitPool(ctx context.Context, used int) error {
-	return d.await(ctx, 30*time.Second, getPools, wants("NAME VERSION SUBNET ALLOCATED-IP-COUNT TOTAL-IP-COUNT DEFAULT",
+	return d.await(ctx, 30*time.Second, getPools, wants("NAME VERSION SUBNET ALLOCATED-IP-COUNT TOTAL-IP-COUNT DEFAULT FREE HELD WAITING IPS",
 		"test-ippool", "4", "10.6.0.0/16", fmt.Sprint(used), "10", "false"))
 }
 

@@ -56,15 +56,15 @@ const (
 // +kubebuilder:printcolumn:name="ALLOCATED-IP-COUNT",type=integer,JSONPath=`.status.allocatedIPCount`,description="Number of addresses that pods have."
 // +kubebuilder:printcolumn:name="TOTAL-IP-COUNT",type=integer,JSONPath=`.status.totalIPCount`,description="Number of addresses in the pool."
 // +kubebuilder:printcolumn:name="DEFAULT",type=boolean,JSONPath=`.spec.default`,description="Whether pods without a pool of their own use it."
-// +kubebuilder:printcolumn:name="FREE",type=integer,JSONPath=`.status.freeIPCount`,priority=10,description="Number of addresses that any node can lease."
-// +kubebuilder:printcolumn:name="HELD",type=integer,JSONPath=`.status.heldIPCount`,priority=10,description="Number of addresses that nodes lease for their next pods."
-// +kubebuilder:printcolumn:name="WAITING",type=integer,JSONPath=`.status.waitingPodCount`,priority=10,description="Number of pods that wait for an address, while none is left."
+// +kubebuilder:printcolumn:name="FREE",type=integer,JSONPath=`.status.freeIPCount`,description="Number of addresses that any node can lease."
+// +kubebuilder:printcolumn:name="HELD",type=integer,JSONPath=`.status.heldIPCount`,description="Number of addresses that nodes lease for their next pods."
+// +kubebuilder:printcolumn:name="WAITING",type=integer,JSONPath=`.status.waitingPodCount`,description="Number of pods that wait for an address, while none is left."
 // +kubebuilder:printcolumn:name="DISABLE",type=boolean,JSONPath=`.spec.disable`,priority=10,description="Whether pods get no more addresses of the pool."
 // +kubebuilder:printcolumn:name="NodeName",type=string,JSONPath=`.spec.nodeName`,priority=10,description="The nodes on which pods may use the pool."
 // +kubebuilder:printcolumn:name="MultusName",type=string,JSONPath=`.spec.multusName`,priority=10,description="The networks that may use the pool."
 // +kubebuilder:printcolumn:name="APP-NAMESPACE",type=string,JSONPath=`.spec.podAffinity.matchLabels['ipam\.spidernet\.io/app\-namespace']`,priority=10,description="The namespace of the application the pool was made for."
 // +kubebuilder:printcolumn:name="GATEWAY",type=string,JSONPath=`.spec.gateway`,priority=10,description="The gateway."
-// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,priority=10,description="The addresses, before any are excluded."
+// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,description="The addresses, before any are excluded."
 type SpiderIPPool struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

@@ -14,7 +14,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="ALLOCATED-IP-COUNT",type=integer,JSONPath=`.status.allocatedIPCount`,description="Number of addresses that pools have."
 // +kubebuilder:printcolumn:name="TOTAL-IP-COUNT",type=integer,JSONPath=`.status.totalIPCount`,description="Number of addresses in the subnet."
 // +kubebuilder:printcolumn:name="GATEWAY",type=string,JSONPath=`.spec.gateway`,priority=10,description="The gateway."
-// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,priority=10,description="The addresses, before any are excluded."
+// +kubebuilder:printcolumn:name="IPS",type=string,JSONPath=`.spec.ips`,description="The addresses, before any are excluded."
 type SpiderSubnet struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
