@@ -240,7 +240,11 @@ func (l *Lessee) replaceEndpointAddresses(r *Request, old *Endpoint, picked []En
 			next = append(next, a)
 		}
 	}
-	next = append(next, fresh...)
+	place := slices.IndexFunc(old.Addresses, func(a EndpointAddress) bool { return a.Interface == r.Owner.Interface })
+	if place < 0 || place > len(next) {
+		place = len(next)
+	}
+	next = slices.Insert(next, place, fresh...) // The interface stays in its column of kubectl get.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range displaced {

@@ -62,6 +62,7 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	for _, e := range entries {
 		next.Addresses = append(next.Addresses, toEndpointAddress(&e))
 	}
+	keepPlaces(next.Addresses, old.Addresses)
 	next.Requested = slices.DeleteFunc(slices.Clone(old.Requested), next.Has) // The journal has them, so they were granted.
 	if !next.Sticky {
 		next.Addresses = append(next.Addresses, w.nicAddressesOfEarlierNode(&old, &next)...)
