@@ -45,12 +45,12 @@ func (a *Agent) observeRefusal(path string, q any, err error) {
 		a.metrics.Refusals.Grant(request)
 		return
 	}
-	refusal := metrics.Refusal{Reason: metrics.RefusedError}
+	refusal := metrics.Refusal{Sandbox: at.ContainerID, Reason: metrics.RefusedError}
 	if failed, ok := errors.AsType[*assignmentError](err); ok {
 		refusal.Pools = failed.pools
 	}
 	if exhausted, ok := errors.AsType[*lease.ExhaustedError](err); ok {
-		refusal = metrics.Refusal{Reason: metrics.RefusedExhausted, Pools: exhausted.Pools}
+		refusal.Reason, refusal.Pools = metrics.RefusedExhausted, exhausted.Pools
 	} else if isFaultOfRequest(path, err) {
 		refusal.Reason = metrics.RefusedRequest
 	}

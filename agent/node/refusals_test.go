@@ -43,7 +43,9 @@ func TestOnlyFaultsOfTheNodeCountAsErrors(t *testing.T) {
 		for _, family := range families {
 			if family.GetName() == "holdfast_refused_pods" {
 				for _, label := range family.GetMetric()[0].GetLabel() {
-					labels = append(labels, label.GetValue())
+					if label.GetName() != "pod_namespace" {
+						labels = append(labels, label.GetValue())
+					}
 				}
 			}
 		}

@@ -12,11 +12,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -25,8 +28,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// TestDashboardShowsAgentAndController has a Prometheus scrape the agent of a node and a controller,
-// while pods start, end and are refused and Multus is down, and asks it each query of the dashboard.
+// TestDashboardShowsAgentAndController has a Prometheus scrape the agent of a node, a controller and a kubelet. It asks
+// each query of the dashboard while all is well, after pods have filled a pool, and after further faults.
 func TestDashboardShowsAgentAndController(t *testing.T) {
 	t.Parallel()
 	path := apitest.Program(t, "prometheus")
@@ -34,34 +37,49 @@ func TestDashboardShowsAgentAndController(t *testing.T) {
 	n.run(t, agent.RoleNode, n.http[0])
 	n.run(t, agent.RoleCluster, n.http[1])
 	n.daemonPods(t)
-	server := startPrometheus(t, path, n.http[0], n.http[1], failingKubelet(t))
-	// The alerts share these programs, because only the first ones of a process get the metrics of work queues.
-	t.Run("AlertsNameNodeAndPool", func(t *testing.T) { n.alertsNameNodeAndPool(t, server) })
-	n.refuse(t, "static", "holdfast.dev/addresses", `{"eth0": ["10.9.9.9"]}`)
-	queries, started := queries(t), 0
-	var shown []string
-	await(t, "each query has data", func() error {
-		n.churn(t, fmt.Sprintf("pod-%d", started)) // a rate of nothing is no number
-		started++
-		var without []string
-		shown = nil
-		for _, query := range queries {
-			values, err := ask(t.Context(), server, query)
-			if err != nil {
-				t.Fatalf("%s: %v", query, err)
-			}
-			if len(values) == 0 {
-				without = append(without, query)
-			}
-			shown = append(shown, query+"\n    "+strings.Join(values, ", "))
+	var sandboxesFail atomic.Bool
+	server := startPrometheus(t, path, n.http[0], n.http[1], kubelet(t, &sandboxesFail))
+	awaitDashboard(t, server, "before the first pod")
+
+	for i := range 3 {
+		if err := n.pod(t, fmt.Sprint("shop-", i), poolAnnotation, `{"ipv4": ["small"]}`)(); err != nil {
+			t.Fatal(err)
 		}
-		if len(without) > 0 {
-			return fmt.Errorf("there is none for\n%s", strings.Join(without, "\n"))
+	}
+	await(t, "Prometheus has the pods and the automatic pool", func() error {
+		values, err := ask(t.Context(), server, `holdfast_pool_addresses{pool="small", state="assigned"} == 3 and on () holdfast_pool_automatic`)
+		if len(values) == 0 {
+			return fmt.Errorf("it has not: %v", err)
 		}
 		return nil
 	})
-	t.Log(strings.Join(shown, "\n"))
+	awaitDashboard(t, server, "after a first deployment")
+
+	if err := n.pod(t, "shop-3", poolAnnotation, `{"ipv4": ["small"]}`)(); err != nil {
+		t.Fatal(err)
+	}
+	n.refuse(t, "waits", poolAnnotation, `{"ipv4": ["small"]}`)
+	full := []string{
+		"Fullest pools: small 1", "Use of each pool: small 1", "Addresses left: small 0",
+		"Pods without an address: 1", "Who waits, and why: 1", "Who waits, and why: default exhausted small 1",
+		"Alerts: HoldfastPoolNearlyFull 1", "Alerts: HoldfastPodsWaitForAddresses 1",
+	}
+	awaitDashboard(t, server, "with a full pool", full...)
+
+	sandboxesFail.Store(true)
+	full = append(full, "Nodes where pods fail otherwise: 1")
+	awaitDashboard(t, server, "with a wrong master too", append(full, "Alerts: HoldfastSandboxesFail 1")...)
+
+	n.setReady(t, "multus", corev1.ConditionFalse)
+	without := awaitDashboard(t, server, "without Multus", append(full, "Nodes without agent or Multus: 1")...)
+	if len(without) > 0 {
+		t.Errorf("there is no data for\n%s", strings.Join(without, "\n"))
+	}
+	// The alerts share these programs, because only the first ones of a process get the metrics of work queues.
+	t.Run("AlertsNameNodeAndPool", func(t *testing.T) { n.alertsNameNodeAndPool(t, server) })
 }
+
+const poolAnnotation = "ipam.spidernet.io/ippool"
 
 // node is a node with an agent and a controller.
 type node struct {
@@ -90,13 +108,24 @@ func newNode(t *testing.T) *node {
 	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "wide", spec); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "empty", v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16"}); err != nil {
+	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "small", v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16", IPs: v2beta1.Ranges{"10.7.0.1-10.7.0.4"}}); err != nil {
 		t.Fatal(err)
 	}
-	subnet := &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: spec.IPs}}
+	subnet := &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.1.0-10.6.9.255"}}}
 	if _, err := n.Kinds().Subnets().Create(t.Context(), subnet, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	// The subnet gets an automatic pool.
+	labels := map[string]string{"app": "web"}
+	web := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: appsv1.DeploymentSpec{
+		Selector: &metav1.LabelSelector{MatchLabels: labels},
+		Template: corev1.PodTemplateSpec{
+			ObjectMeta: metav1.ObjectMeta{Labels: labels, Annotations: map[string]string{"ipam.spidernet.io/subnet": `{"ipv4": ["lan"]}`}},
+			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		},
+	}}
+	apps := apitest.Must[*appsclient.AppsV1Client](t)(appsclient.NewForConfig(servers.Config(t)))
+	apitest.Must[*appsv1.Deployment](t)(apps.Deployments("default").Create(t.Context(), web, metav1.CreateOptions{}))
 	return n
 }
 
@@ -105,7 +134,7 @@ func (n *node) run(t *testing.T, role agent.Role, address string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	config := agent.DefaultConfig()
-	config.Subnets.EnableSubnets = true
+	config.Subnets.EnableSubnets, config.Subnets.EnableAutomaticPools = true, true
 	ended := make(chan error, 1)
 	go func() {
 		ended <- agent.Run(ctx, servers.Config(t), agent.Options{
@@ -122,32 +151,21 @@ func (n *node) run(t *testing.T, role agent.Role, address string) {
 	})
 }
 
-// churn starts and ends a pod.
-func (n *node) churn(t *testing.T, name string) {
-	t.Helper()
-	pod, err := n.Kube().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
-	}, metav1.CreateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := cni.Attachment{ContainerID: name, Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: name, UID: string(pod.UID)}}
-	if _, err := n.client.Add(t.Context(), cni.AddRequest{Attachment: at, Network: "net"}); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.client.Del(t.Context(), cni.DelRequest{Attachment: at}); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// startPrometheus starts a server that scrapes the targets, and returns its URL.
+// startPrometheus starts a server that scrapes the targets, and returns its URL. Its alerts fire without their `for`.
 func startPrometheus(t *testing.T, path string, targets ...string) string {
 	t.Helper()
 	dir, listen := t.TempDir(), apitest.FreeAddress(t)
-	config := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms}\nscrape_configs: [{job_name: holdfast, static_configs: [{targets: [%s]}]}]\n", strings.Join(targets, ", "))
-	if err := os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600); err != nil {
-		t.Fatal(err)
+	config := fmt.Sprintf("global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 1s}\nrule_files: [rules.yml]\nscrape_configs: [{job_name: holdfast, static_configs: [{targets: [%s]}]}]\n", strings.Join(targets, ", "))
+	rules := "groups:\n- name: holdfast\n  rules:\n"
+	for alert, expression := range alertExpressions(t) {
+		if alert != "HoldfastWebhookCertificateInvalid" { // No chart has written a certificate.
+			rules += fmt.Sprintf("  - {alert: %s, expr: %q}\n", alert, expression)
+		}
+	}
+	for name, text := range map[string]string{"prometheus.yml": config, "rules.yml": rules} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	p, err := apitest.Run(dir, path, "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address="+listen)
 	if err != nil {
@@ -166,33 +184,6 @@ func startPrometheus(t *testing.T, path string, targets ...string) string {
 		return nil
 	})
 	return "http://" + listen
-}
-
-// queries returns the queries of the dashboard, for all pools.
-func queries(t *testing.T) (queries []string) {
-	t.Helper()
-	text, err := os.ReadFile("../../charts/holdfast/monitoring/dashboard.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var dashboard struct {
-		Panels []struct {
-			Targets []struct{ Expr string }
-		}
-	}
-	if err := json.Unmarshal(text, &dashboard); err != nil {
-		t.Fatal(err)
-	}
-	variables := strings.NewReplacer("$pool", ".*", "$__rate_interval", "5s")
-	for _, panel := range dashboard.Panels {
-		for _, target := range panel.Targets {
-			queries = append(queries, variables.Replace(target.Expr))
-		}
-	}
-	if len(queries) == 0 {
-		t.Fatal("the dashboard has no queries")
-	}
-	return queries
 }
 
 // ask returns the values with which Prometheus answers a query, and their labels. It returns none if one

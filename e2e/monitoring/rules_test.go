@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 func TestAlertsFireInTroubleAndNotBefore(t *testing.T) {
 	t.Parallel()
-	out, err := exec.CommandContext(t.Context(), apitest.Program(t, "promtool"), "test", "rules", "testdata/alerts.test.yaml", "testdata/starts.test.yaml").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), apitest.Program(t, "promtool"), "test", "rules", "testdata/alerts.test.yaml", "testdata/starts.test.yaml", "testdata/quiet.test.yaml", "testdata/growth.test.yaml").CombinedOutput()
 	if err != nil {
 		t.Errorf("%v: %s", err, out)
 	}

@@ -19,15 +19,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// alertsNameNodeAndPool asks a Prometheus for the alerts' expressions, without their delays.
+// alertsNameNodeAndPool asks a Prometheus for the alerts' expressions, without their delays. A pod waits for the
+// pool small, and Multus is down.
 func (n *node) alertsNameNodeAndPool(t *testing.T, server string) {
-	n.refuse(t, "waits", "ipam.spidernet.io/ippool", `{"ipv4": ["empty"]}`)
-	retry := n.refuse(t, "misspelt", "ipam.spidernet.io/ippool", `{"ipv4": ["late"]}`)
+	retry := n.refuse(t, "misspelt", poolAnnotation, `{"ipv4": ["late"]}`)
 	expressions := alertExpressions(t)
 	fires := func(alert string, labels ...string) {
 		t.Helper()
 		await(t, fmt.Sprintf("%s has %q", alert, labels), func() error {
-			values, err := ask(t.Context(), server, expressions[alert])
+			values, err := ask(t.Context(), server, strings.NewReplacer(" offset 4m", "", "[4m]", "[2s]").Replace(expressions[alert]))
 			if err != nil {
 				t.Fatalf("%s: %v", alert, err)
 			}
@@ -38,8 +38,8 @@ func (n *node) alertsNameNodeAndPool(t *testing.T, server string) {
 			return nil
 		})
 	}
-	fires("HoldfastPodsWaitForAddresses", "worker", "empty")
-	fires("HoldfastPodsRefused", "worker")
+	fires("HoldfastPodsWaitForAddresses", "worker", "small", "default")
+	fires("HoldfastPodsRefused", "worker", "default")
 	fires("HoldfastMultusDown", "worker")
 	fires("HoldfastWebhookCertificateInvalid", "0")
 	fires("HoldfastAgentDown")
@@ -71,45 +71,59 @@ func alertExpressions(t *testing.T) map[string]string {
 	return expressions
 }
 
-// daemonPods gives the node a ready agent, a ready controller, and a Multus that is not ready.
+// daemonPods gives the node an agent, a controller and a Multus that are ready.
 func (n *node) daemonPods(t *testing.T) {
 	t.Helper()
-	pods := n.Kube().Pods("kube-system")
-	for component, ready := range map[string]corev1.ConditionStatus{"agent": "True", "controller": "True", "multus": "False"} {
-		pod := apitest.Must[*corev1.Pod](t)(pods.Create(t.Context(), &corev1.Pod{
+	for _, component := range []string{"agent", "controller", "multus"} {
+		apitest.Must[*corev1.Pod](t)(n.Kube().Pods("kube-system").Create(t.Context(), &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component}},
 			Spec:       corev1.PodSpec{NodeName: "worker", HostNetwork: true, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}, metav1.CreateOptions{}))
-		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
-		apitest.Must[*corev1.Pod](t)(pods.UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
+		n.setReady(t, component, corev1.ConditionTrue)
 	}
+}
+
+func (n *node) setReady(t *testing.T, component string, ready corev1.ConditionStatus) {
+	t.Helper()
+	pods := n.Kube().Pods("kube-system")
+	pod := apitest.Must[*corev1.Pod](t)(pods.Get(t.Context(), component, metav1.GetOptions{}))
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}}
+	apitest.Must[*corev1.Pod](t)(pods.UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
 }
 
 // refuse creates a pod whose annotation makes its ADD fail, and returns the kubelet's next try.
 func (n *node) refuse(t *testing.T, name, key, value string) (retry func() error) {
+	t.Helper()
+	if retry = n.pod(t, name, key, value); retry() == nil {
+		t.Fatalf("pod %s got an address", name)
+	}
+	return retry
+}
+
+// pod creates a pod with an annotation, and returns the kubelet's try to start it.
+func (n *node) pod(t *testing.T, name, key, value string) (start func() error) {
 	t.Helper()
 	pod := apitest.Must[*corev1.Pod](t)(n.Kube().Pods("default").Create(t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{key: value}},
 		Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}, metav1.CreateOptions{}))
 	tries := 0
-	retry = func() error {
+	return func() error {
 		tries++
 		at := cni.Attachment{ContainerID: fmt.Sprint(name, tries), Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: name, UID: string(pod.UID)}}
 		_, err := n.client.Add(t.Context(), cni.AddRequest{Attachment: at, Network: "net"})
 		return err
 	}
-	if retry() == nil {
-		t.Fatalf("pod %s got an address", name)
-	}
-	return retry
 }
 
-// failingKubelet returns the address of a kubelet's metrics, in which sandboxes keep failing.
-func failingKubelet(t *testing.T) string {
+// kubelet returns the address of a kubelet's metrics.
+func kubelet(t *testing.T, sandboxesFail *atomic.Bool) string {
 	var failures atomic.Int64
 	kubelet := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, "kubelet_run_podsandbox_errors_total{runtime_handler=\"\"} %d\n", failures.Add(1))
+		fmt.Fprintln(w, "kubelet_running_pods 3")
+		if sandboxesFail.Load() {
+			fmt.Fprintf(w, "kubelet_run_podsandbox_errors_total{node=\"worker\"} %d\n", failures.Add(1))
+		}
 	}))
 	t.Cleanup(kubelet.Close)
 	return kubelet.Listener.Addr().String()

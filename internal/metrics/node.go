@@ -23,6 +23,7 @@ type Node struct {
 	registry         prometheus.Registerer
 	requests         *prometheus.CounterVec
 	duration         *prometheus.HistogramVec
+	assignment       prometheus.Histogram
 	conflicts        *prometheus.CounterVec
 	releasedByReason map[string]prometheus.Counter
 	journalSync      prometheus.Histogram
@@ -47,6 +48,11 @@ func NewNode(registry prometheus.Registerer) *Node {
 			Help:    "How long requests of the CNI plugin took, by verb.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"verb"}),
+		assignment: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "holdfast_assignment_duration_seconds",
+			Help:    "How long the ADDs took that succeeded.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 17),
+		}),
 		conflicts: newCounterVec("holdfast_ip_conflicts_total",
 			"Addresses found in use by external hosts, by outcome: set_aside if the pod gets another address, kept if the pod waits for its own.", "outcome"),
 		releasedByReason: map[string]prometheus.Counter{},
@@ -72,7 +78,7 @@ func NewNode(registry prometheus.Registerer) *Node {
 		m.releasedByReason[reason] = prometheus.NewCounter(releasedAddressesOpts(reason))
 		registry.MustRegister(m.releasedByReason[reason])
 	}
-	registry.MustRegister(m.requests, m.duration, m.conflicts, m.Leftover, m.JournalsLost, m.journalSync, m.Refusals)
+	registry.MustRegister(m.requests, m.duration, m.assignment, m.conflicts, m.Leftover, m.JournalsLost, m.journalSync, m.Refusals)
 	return m
 }
 
@@ -89,6 +95,9 @@ func (m *Node) ObserveCNIRequest(path string, err error, took time.Duration) {
 	verb := filepath.Base(path)
 	m.requests.WithLabelValues(verb, outcome).Inc()
 	m.duration.WithLabelValues(verb).Observe(took.Seconds())
+	if verb == "add" && err == nil {
+		m.assignment.Observe(took.Seconds())
+	}
 }
 
 // These are the values of the label "outcome" of holdfast_ip_conflicts_total.

@@ -24,6 +24,9 @@ const (
 	refusalLifetime = 2 * time.Minute
 	// maxPoolsOfRefusal limits the series of a pod whose wildcard matches many pools.
 	maxPoolsOfRefusal = 8
+	// maxNamespaces limits the namespaces that have series of their own. The rest count as otherNamespaces.
+	maxNamespaces   = 20
+	otherNamespaces = "(other)"
 )
 
 // PodRequest identifies a request that the kubelet repeats, each time for another sandbox, until the pod starts.
@@ -31,17 +34,21 @@ type PodRequest struct{ Path, Namespace, Pod, Interface string }
 
 // Refusal is the last answer to a [PodRequest] that has failed. Pools is empty if none was selected.
 type Refusal struct {
-	Reason string
-	Pools  []string
+	Sandbox string
+	Reason  string
+	Pools   []string
 }
 
 // Refusals is the [prometheus.Collector] of the pods that an agent keeps refusing. Its series end with the
 // refusals, so their number does not grow with the pools that a node has ever used.
 type Refusals struct {
-	description *prometheus.Desc
+	refused, waiting *prometheus.Desc
+	sandboxes        prometheus.Counter
 
 	mu   sync.Mutex
 	last map[PodRequest]timedRefusal
+	// named has the namespaces with series of their own. One stays while it has refusals, so that its alert lasts.
+	named map[string]bool
 	// swept is when the expired refusals were last removed.
 	swept time.Time
 }
@@ -52,9 +59,17 @@ type timedRefusal struct {
 }
 
 func newRefusals() *Refusals {
-	return &Refusals{last: map[PodRequest]timedRefusal{}, description: prometheus.NewDesc("holdfast_refused_pods",
-		"Pods of this node whose last request was refused within two minutes, by pool and reason: exhausted, request, error.",
-		[]string{"pool", "reason"}, nil)}
+	return &Refusals{
+		last: map[PodRequest]timedRefusal{}, named: map[string]bool{},
+		// The label is not called namespace, because a scrape adds the agent's under that name.
+		refused: prometheus.NewDesc("holdfast_refused_pods",
+			"Pods of this node whose last request was refused within two minutes, by pool, namespace and reason: exhausted, request, error.",
+			[]string{"pool", "reason", "pod_namespace"}, nil),
+		waiting: prometheus.NewDesc("holdfast_waiting_pods", "The pods of holdfast_refused_pods, each counted once.", nil, nil),
+		sandboxes: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "holdfast_refused_sandboxes_total", Help: "Sandboxes for which a request was refused, however often the plugin repeated it.",
+		}),
+	}
 }
 
 // Refuse records that a request has failed.
@@ -67,6 +82,9 @@ func (r *Refusals) Refuse(q PodRequest, refusal Refusal) {
 	refusal.Pools = refusal.Pools[:min(len(refusal.Pools), maxPoolsOfRefusal)]
 	if len(refusal.Pools) == 0 {
 		refusal.Pools = []string{""}
+	}
+	if r.last[q].Sandbox != refusal.Sandbox {
+		r.sandboxes.Inc()
 	}
 	r.last[q] = timedRefusal{refusal, time.Now()}
 }
@@ -81,33 +99,53 @@ func (r *Refusals) Grant(q PodRequest) {
 func (r *Refusals) sweep() {
 	r.swept = time.Now()
 	maps.DeleteFunc(r.last, func(_ PodRequest, refusal timedRefusal) bool { return r.swept.Sub(refusal.at) > refusalLifetime })
+	stillNamed := map[string]bool{}
+	for q := range r.last {
+		if r.named[q.Namespace] {
+			stillNamed[q.Namespace] = true
+		}
+	}
+	r.named = stillNamed
 }
 
 // Describe implements [prometheus.Collector].
-func (r *Refusals) Describe(to chan<- *prometheus.Desc) { to <- r.description }
+func (r *Refusals) Describe(to chan<- *prometheus.Desc) {
+	to <- r.refused
+	to <- r.waiting
+	r.sandboxes.Describe(to)
+}
 
 // Collect implements [prometheus.Collector].
 func (r *Refusals) Collect(to chan<- prometheus.Metric) {
-	for s, pods := range r.podsBySeries() {
-		to <- prometheus.MustNewConstMetric(r.description, prometheus.GaugeValue, float64(len(pods)), s.pool, s.reason)
+	bySeries, all := r.pods()
+	for s, pods := range bySeries {
+		to <- prometheus.MustNewConstMetric(r.refused, prometheus.GaugeValue, float64(len(pods)), s.pool, s.reason, s.namespace)
 	}
+	to <- prometheus.MustNewConstMetric(r.waiting, prometheus.GaugeValue, float64(len(all)))
+	r.sandboxes.Collect(to)
 }
 
-type refusalSeries struct{ pool, reason string }
+type refusalSeries struct{ pool, reason, namespace string }
 
-func (r *Refusals) podsBySeries() map[refusalSeries]map[string]bool {
+// pods returns the names of the refused pods.
+func (r *Refusals) pods() (bySeries map[refusalSeries]map[string]bool, all map[string]bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sweep()
-	pods := map[refusalSeries]map[string]bool{}
+	bySeries, all = map[refusalSeries]map[string]bool{}, map[string]bool{}
 	for q, refusal := range r.last {
+		pod, namespace := q.Namespace+"/"+q.Pod, otherNamespaces
+		if r.named[q.Namespace] || len(r.named) < maxNamespaces {
+			r.named[q.Namespace], namespace = true, q.Namespace
+		}
+		all[pod] = true
 		for _, pool := range refusal.Pools {
-			s := refusalSeries{pool, refusal.Reason}
-			if pods[s] == nil {
-				pods[s] = map[string]bool{}
+			s := refusalSeries{pool, refusal.Reason, namespace}
+			if bySeries[s] == nil {
+				bySeries[s] = map[string]bool{}
 			}
-			pods[s][q.Namespace+"/"+q.Pod] = true
+			bySeries[s][pod] = true
 		}
 	}
-	return pods
+	return bySeries, all
 }

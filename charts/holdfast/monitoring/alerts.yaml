@@ -7,13 +7,14 @@ groups:
   - name: holdfast
     rules:
       - alert: HoldfastAgentDown
-        # The average catches a pod that is ready between its crashes. Failed scrapes count only while no
-        # controller reports.
+        # The average catches a pod that is ready between its crashes. The offsets give a new node as much
+        # time as any other. Failed scrapes count only while no controller reports.
         expr: >-
           max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="agent"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          and on (node) label_replace(last_over_time(holdfast_component_ready{component="agent"}[10m] offset 4m), "node", "$1", "exported_node", "(.+)")
           unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
           or (up{job=~".*holdfast-agent"} or up and on (job, instance) last_over_time(holdfast_assigning_until_timestamp_seconds[3h])) == 0
-          unless on () last_over_time(holdfast_component_ready[4m])
+          and up offset 2m unless on () last_over_time(holdfast_component_ready[4m])
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -23,6 +24,7 @@ groups:
       - alert: HoldfastMultusDown
         expr: >-
           max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="multus"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          and on (node) label_replace(last_over_time(holdfast_component_ready{component="multus"}[10m] offset 4m), "node", "$1", "exported_node", "(.+)")
           unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
         for: 3m
         labels: {severity: critical}
@@ -33,9 +35,10 @@ groups:
       - alert: HoldfastControllerDown
         expr: >-
           max by (node) (label_replace(avg_over_time(holdfast_component_ready{component="controller"}[4m]), "node", "$1", "exported_node", "(.+)")) < 0.5
+          and on (node) label_replace(last_over_time(holdfast_component_ready{component="controller"}[10m] offset 4m), "node", "$1", "exported_node", "(.+)")
           unless on (node) label_replace(last_over_time(holdfast_node_down[2m]), "node", "$1", "exported_node", "(.+)")
           or (up{job=~".*holdfast-controller"} or up and on (job, instance) last_over_time(holdfast_elected[3h])) == 0
-          unless on () last_over_time(holdfast_component_ready[4m])
+          and up offset 2m unless on () last_over_time(holdfast_component_ready[4m])
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -61,7 +64,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'Pods on node {{ or $labels.node $labels.instance }} wait, because {{ with $labels.pool }}pool {{ . }} has{{ else }}their pools have{{ end }} no address left'
+          summary: 'Pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} on node {{ or $labels.node $labels.instance }} wait, because {{ with $labels.pool }}pool {{ . }} has{{ else }}their pools have{{ end }} no address left'
           runbook: docs/monitoring.md#holdfastpodswaitforaddresses
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
       - alert: HoldfastAddsFail
@@ -73,7 +76,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'The agent of node {{ or $labels.node $labels.instance }} keeps failing to give pods an address{{ with $labels.pool }} of pool {{ . }}{{ end }}'
+          summary: 'The agent of node {{ or $labels.node $labels.instance }} keeps failing to give pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} an address{{ with $labels.pool }} of pool {{ . }}{{ end }}'
           runbook: docs/monitoring.md#holdfastaddsfail
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddsfail
       - alert: HoldfastPodsRefused
@@ -83,20 +86,24 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Pods on node {{ $labels.node }} get no address{{ with $labels.pool }} of pool {{ . }}{{ end }}, because of what they or their network ask for'
+          summary: 'Pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} on node {{ $labels.node }} get no address{{ with $labels.pool }} of pool {{ . }}{{ end }}, because of what they or their network ask for'
           runbook: docs/monitoring.md#holdfastpodsrefused
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodsrefused
       - alert: HoldfastSandboxesFail
-        # Multus and the main plugin can fail before the agent is asked. Only the kubelet counts that.
+        # Multus and the main plugin can fail without the agent. Only the kubelet counts that, together with the
+        # agent's refusals. These are subtracted, with a margin because the two are scraped at different moments.
+        # Agents of older releases count only requests.
         expr: >-
           sum by (node) (increase(kubelet_run_podsandbox_errors_total{node!=""}[3m])
-          or label_replace(increase(kubelet_run_podsandbox_errors_total{node=""}[3m]), "node", "$1", "instance", "(.+)")) > 0
-          unless on (node) (holdfast_refused_pods
-          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info))
+          or label_replace(increase(kubelet_run_podsandbox_errors_total{node=""}[3m]), "node", "$1", "instance", "(.+)")
+          or -1.5 - (sum by (node) ((sum by (job, instance) (increase(holdfast_refused_sandboxes_total[3m]))
+          or sum by (job, instance) (increase(holdfast_cni_requests_total{verb=~"add|coordination", outcome!="ok"}[3m])))
+          * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)) > 0)) > 0
+          unless on (node) label_replace(holdfast_component_ready{component=~"agent|multus"} == 0, "node", "$1", "exported_node", "(.+)")
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Pods on node {{ $labels.node }} keep failing to get their network, and the agent has refused none'
+          summary: 'Pods on node {{ $labels.node }} keep failing to get their network, for another reason than a refused address'
           runbook: docs/monitoring.md#holdfastsandboxesfail
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
       - alert: HoldfastPoolNearlyFull
@@ -111,9 +118,15 @@ groups:
           runbook: docs/monitoring.md#holdfastpoolnearlyfull
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpoolnearlyfull
       - alert: HoldfastPoolFullSoon
+        # The slowest growth of any 2 hours within the last 6 counts, so a deployment or two are no trend. Nor is a
+        # rise to the level of the day before.
         expr: >-
-          predict_linear(sum by (pool) (holdfast_pool_addresses{state="assigned"})[6h:5m], 86400)
+          sum by (pool) (holdfast_pool_addresses{state="assigned"})
+          + 12 * min_over_time((sum by (pool) (holdfast_pool_addresses{state="assigned"})
+          - sum by (pool) (holdfast_pool_addresses{state="assigned"} offset 2h))[4h:10m])
           > sum by (pool) (holdfast_pool_addresses{state!="reserved"})
+          and sum by (pool) (holdfast_pool_addresses{state="assigned"})
+          > max_over_time(sum by (pool) (holdfast_pool_addresses{state="assigned"})[1d:15m] offset 6h)
           and sum by (pool) (holdfast_pool_addresses{state="assigned"})
           > 0.5 * sum by (pool) (holdfast_pool_addresses{state!="reserved"})
           unless on (pool) holdfast_pool_automatic
@@ -143,10 +156,12 @@ groups:
           runbook: docs/monitoring.md#holdfastsubnetnearlyfull
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnetnearlyfull
       - alert: HoldfastNodeCutOff
+        # The time is 0 while an agent starts.
         expr: >-
-          (holdfast_assigning_until_timestamp_seconds < time())
+          ((holdfast_assigning_until_timestamp_seconds < time())
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (holdfast_assigning_until_timestamp_seconds < time())
+          or on (job, instance) (holdfast_assigning_until_timestamp_seconds < time()))
+          unless on (job, instance) (holdfast_assigning_until_timestamp_seconds == 0 and time() - process_start_time_seconds < 240)
         for: 1m
         labels: {severity: warning}
         annotations:

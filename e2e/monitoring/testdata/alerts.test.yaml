@@ -31,8 +31,8 @@ tests:
     input_series:
       - {series: 'holdfast_pool_addresses{instance="c", pool="small", state="assigned"}', values: 95x60}
       - {series: 'holdfast_pool_addresses{instance="c", pool="small", state="free"}', values: 5x60}
-      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x400}
-      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x400}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x430}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x430}
       - {series: 'holdfast_cni_requests_total{instance="n", verb="add", outcome="exhausted"}', values: 0x30 3+1x30}
     alert_rule_test:
       - {eval_time: 9m, alertname: HoldfastPoolNearlyFull}
@@ -44,7 +44,7 @@ tests:
               summary: Pods have 95% of the addresses of pool small
               runbook: docs/monitoring.md#holdfastpoolnearlyfull
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpoolnearlyfull
-      - eval_time: 6h
+      - eval_time: 7h
         alertname: HoldfastPoolFullSoon
         exp_alerts:
           - exp_labels: {severity: warning, pool: growing}
@@ -67,13 +67,13 @@ tests:
     input_series:
       - {series: 'holdfast_pool_addresses{instance="c", pool="full", state="assigned"}', values: 5x400}
       - {series: 'holdfast_pool_addresses{instance="c", pool="full", state="free"}', values: 0x400}
-      - {series: 'holdfast_pool_automatic{instance="c", pool="full"}', values: 1x400}
-      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x400}
-      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x400}
-      - {series: 'holdfast_pool_automatic{instance="c", pool="growing"}', values: 1x400}
+      - {series: 'holdfast_pool_automatic{instance="c", pool="full"}', values: 1x430}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x430}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x430}
+      - {series: 'holdfast_pool_automatic{instance="c", pool="growing"}', values: 1x430}
     alert_rule_test:
       - {eval_time: 6h, alertname: HoldfastPoolNearlyFull}
-      - {eval_time: 6h, alertname: HoldfastPoolFullSoon}
+      - {eval_time: 7h, alertname: HoldfastPoolFullSoon}
 
   - name: a subnet that runs out, a subnet with room, and a subnet that an administrator has divided
     interval: 1m

@@ -137,9 +137,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'holdfast_node_info{instance="a", node="worker"}', values: 1x60}
-      - {series: 'holdfast_refused_pods{instance="a", pool="lan", reason="exhausted"}', values: 2x60}
+      - {series: 'holdfast_refused_pods{instance="a", pool="lan", reason="exhausted", pod_namespace="shop"}', values: 2x60}
       - {series: 'holdfast_refused_pods{instance="a", pool="san", reason="error"}', values: 1x60}
       - {series: 'holdfast_refused_pods{instance="a", reason="request"}', values: 1x60}
+      - {series: 'holdfast_refused_pods{instance="a", namespace="kube-system", reason="request", pod_namespace="shop"}', values: 1x60}
       - {series: 'holdfast_cni_requests_total{instance="a", verb="add", outcome="error"}', values: 0+4x60}
       - {series: 'holdfast_cni_requests_total{instance="old", verb="add", outcome="error"}', values: 0+4x60}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="k1", node="worker"}', values: 0+4x60}
@@ -149,9 +150,9 @@ tests:
       - eval_time: 7m
         alertname: HoldfastPodsWaitForAddresses
         exp_alerts:
-          - exp_labels: {severity: critical, instance: a, node: worker, pool: lan, reason: exhausted}
+          - exp_labels: {severity: critical, instance: a, node: worker, pool: lan, reason: exhausted, pod_namespace: shop}
             exp_annotations:
-              summary: 'Pods on node worker wait, because pool lan has no address left'
+              summary: 'Pods of namespace shop on node worker wait, because pool lan has no address left'
               runbook: docs/monitoring.md#holdfastpodswaitforaddresses
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
       - eval_time: 7m
@@ -170,6 +171,11 @@ tests:
       - eval_time: 7m
         alertname: HoldfastPodsRefused
         exp_alerts:
+          - exp_labels: {severity: warning, instance: a, node: worker, reason: request, namespace: kube-system, pod_namespace: shop}
+            exp_annotations:
+              summary: 'Pods of namespace shop on node worker get no address, because of what they or their network ask for'
+              runbook: docs/monitoring.md#holdfastpodsrefused
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodsrefused
           - exp_labels: {severity: warning, instance: a, node: worker, reason: request}
             exp_annotations:
               summary: 'Pods on node worker get no address, because of what they or their network ask for'
@@ -180,14 +186,58 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: wrong-master}
             exp_annotations:
-              summary: 'Pods on node wrong-master keep failing to get their network, and the agent has refused none'
+              summary: 'Pods on node wrong-master keep failing to get their network, for another reason than a refused address'
               runbook: docs/monitoring.md#holdfastsandboxesfail
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
           - exp_labels: {severity: warning, node: no-plugin}
             exp_annotations:
-              summary: 'Pods on node no-plugin keep failing to get their network, and the agent has refused none'
+              summary: 'Pods on node no-plugin keep failing to get their network, for another reason than a refused address'
               runbook: docs/monitoring.md#holdfastsandboxesfail
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
+
+  - name: a wrong master beside refused pods, and refused pods alone
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_node_info{instance="a", node="both"}', values: 1x60}
+      - {series: 'holdfast_refused_pods{instance="a", reason="request", pod_namespace="shop"}', values: 1x60}
+      - {series: 'holdfast_refused_sandboxes_total{instance="a"}', values: 0+4x60}
+      - {series: 'holdfast_cni_requests_total{instance="a", verb="add", outcome="error"}', values: 0+400x60} # The plugin repeats them.
+      - {series: 'kubelet_run_podsandbox_errors_total{instance="ka", node="both"}', values: 0+5x60}
+      - {series: 'holdfast_node_info{instance="b", node="both-at-old-agent"}', values: 1x60}
+      - {series: 'holdfast_refused_pods{instance="b", reason="request"}', values: 1x60}
+      - {series: 'holdfast_cni_requests_total{instance="b", verb="add", outcome="error"}', values: 0+4x60}
+      - {series: 'kubelet_run_podsandbox_errors_total{instance="both-at-old-agent"}', values: 0+8x60}
+      - {series: 'holdfast_node_info{instance="c", node="scraped-at-other-moments"}', values: 1x60}
+      - {series: 'holdfast_refused_sandboxes_total{instance="c"}', values: 0+4x60}
+      - {series: 'kubelet_run_podsandbox_errors_total{instance="kc", node="scraped-at-other-moments"}', values: 0+4.3x60}
+      - {series: 'holdfast_component_ready{instance="l", node="leader", component="agent", exported_node="agent-down"}', values: 0x60}
+      - {series: 'kubelet_run_podsandbox_errors_total{instance="kd", node="agent-down"}', values: 0+4x60}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: HoldfastSandboxesFail
+        exp_alerts:
+          - exp_labels: {severity: warning, node: both}
+            exp_annotations:
+              summary: 'Pods on node both keep failing to get their network, for another reason than a refused address'
+              runbook: docs/monitoring.md#holdfastsandboxesfail
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
+          - exp_labels: {severity: warning, node: both-at-old-agent}
+            exp_annotations:
+              summary: 'Pods on node both-at-old-agent keep failing to get their network, for another reason than a refused address'
+              runbook: docs/monitoring.md#holdfastsandboxesfail
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
+
+  - name: a new node whose daemons never start, and an agent that never hears from the API server
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_component_ready{instance="c", component="agent", node="new"}', values: 0x20}
+      - {series: 'holdfast_component_ready{instance="c", component="multus", node="new"}', values: 0x20}
+      - {series: 'holdfast_component_ready{instance="c", component="controller", node="new"}', values: 0x20}
+      - {series: 'holdfast_assigning_until_timestamp_seconds{instance="a"}', values: 0x20}
+      - {series: 'process_start_time_seconds{instance="a"}', values: 0x20}
+      - {series: 'holdfast_elected{instance="c"}', values: 1x20}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{}', value: 4}]}
 
   - name: the node of an agent whose former pod is not stale yet
     interval: 1m
