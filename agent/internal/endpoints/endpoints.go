@@ -1,19 +1,17 @@
-// Package endpoints keeps the SpiderEndpoints of a node's pods in sync with the journal. endpoints.go writes
-// an endpoint, desired.go computes its content, owner.go its owner, and machine.go chooses among a machine's pods.
-// repair.go finds outdated endpoints, lost.go removes addresses that a pod has lost, and replay.go rewrites
-// endpoints after a restore of etcd. view.go caches the API server's endpoints, requests.go keeps an export's
-// requests out of them until they are granted, and burst.go delays writes while many pods start or leave. released.go
-// tells a pod of each kept address that leaves its endpoint.
+// Package endpoints keeps the SpiderEndpoints of a node's pods in sync with the journal.
+//
+// What an endpoint should be is decided by [next], a pure function of [facts]. Start at its table of rules in next.go.
+// write.go has the loop that fetches the facts that a rule lacks, and then writes once. endpoints.go has the queue, and
+// burst.go delays it while many pods start or leave. view.go caches the API server's endpoints, and released.go tells a
+// pod of each kept address that leaves its endpoint. progress.go and owner.go have what several rules share.
 package endpoints
 
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -22,12 +20,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -45,6 +41,8 @@ const (
 	// it up to twice as long. Listing detects deleted SpiderEndpoints. It need not be frequent, because the
 	// controller recreates a deleted SpiderEndpoint within seconds.
 	relistPeriod = time.Hour
+	// repairPeriod is how often the cached endpoints are compared with what they should be.
+	repairPeriod = 30 * time.Second
 	// relistQueueKey is the work queue key that makes the Writer list this node's SpiderEndpoints. Every other key
 	// is the namespace/name of a SpiderEndpoint.
 	relistQueueKey = ""
@@ -136,7 +134,22 @@ func (w *Writer) EnqueueStartingPod(namespace, pod string) {
 // come.
 func (w *Writer) expectsFurtherAdd(key string) bool {
 	pod, ok := w.Pods.Get(key)
-	return ok && pod.DeletionTimestamp == nil && !w.cniAddProgressOf(pod, w.journalEntriesOfPod(pod)).allAddsDone()
+	if !ok || pod.DeletionTimestamp != nil {
+		return false
+	}
+	f := w.cachedFacts(subject{pod.Namespace, pod.Name, pod.Name, queued})
+	return f.pod != nil && !f.addProgress(f.entries).allAddsDone()
+}
+
+// isRemovalDue reports whether the SpiderEndpoint with this queue key may list an address that a live pod has lost.
+// A Service may publish that address, so the write does not wait for a burst of pod starts.
+func (w *Writer) isRemovalDue(key string) bool {
+	pod, ok := w.Pods.Get(key)
+	if !ok || !cluster.WouldRecreateSandbox(pod) {
+		return false
+	}
+	f := w.cachedFacts(subject{pod.Namespace, pod.Name, pod.Name, queued})
+	return f.pod != nil && f.mayListLostAddress(&draft{Endpoint: f.stored})
 }
 
 // EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. A stateless pod
@@ -216,55 +229,37 @@ func (w *Writer) journalEntriesByName(namespace, name string) []lease.Entry {
 	return w.Lessee.Where(func(e *lease.Entry) bool { return e.Namespace == namespace && e.Pod == name })
 }
 
-// Write reconciles the endpoint for a queue key with the journal.
-func (w *Writer) Write(ctx context.Context, key string) error {
-	if key == relistQueueKey {
-		return w.RefillCacheFromList(ctx)
+// EnqueueOutdated enqueues the SpiderEndpoints that [next] would change, or cannot judge without a request. It makes
+// no request itself. It also enqueues each uncached SpiderEndpoint whose address this node retains for a later
+// pod. Another node may have written such an object, so the write fetches it first.
+func (w *Writer) EnqueueOutdated() {
+	cached, isFilled := w.View.all()
+	if !w.Pods.HasSynced() || !isFilled {
+		return
 	}
-	namespace, name, err := cache.SplitMetaNamespaceKey(key)
-	if err != nil {
-		return err
-	}
-	return errors.Join(w.writeFromJournal(ctx, namespace, name), w.dropAssumedAddresses(ctx, namespace, name), w.dropLostAddresses(ctx, namespace, name))
-}
-
-// writeFromJournal gives the endpoint of a pod or virtual machine the addresses that the journal has for it.
-func (w *Writer) writeFromJournal(ctx context.Context, namespace, name string) error {
-	pod, entries := w.findPodAndJournalEntries(namespace, name)
-	if w.addressesNeedLatePinning(pod, entries) {
-		if err := w.Lessee.Adopt(ctx, identity.RuntimePodUID(pod)); err != nil {
-			return err
+	for _, e := range w.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && e.Sticky }) {
+		if !w.View.entry(types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}).wasCached {
+			w.Enqueue(e.Namespace, e.Pod)
 		}
-		entries = w.journalEntriesOfPod(pod)
 	}
-	if len(entries) == 0 {
-		if err := w.checkNoPodMissingFromInformer(namespace, name); err != nil {
-			return err
+	for _, e := range cached {
+		if _, isHere := w.cachedPod(e.Namespace, e.Pod); !isHere && !e.Sticky {
+			w.enqueueIfOutdated(e.Namespace, e.Pod)
 		}
-		return errors.Join(w.giveUpDeclinedAddresses(ctx, pod, nil), w.dropUnusedAddresses(ctx, pod), w.reconcileWithoutAssignedAddresses(ctx, namespace, name, pod))
 	}
-	if !entries[0].Sticky && w.statelessPodGetsNoEndpoint(entries) {
-		return w.giveUpDeclinedAddresses(ctx, pod, entries)
+	for _, pod := range w.Pods.All() {
+		w.enqueueIfOutdated(pod.Namespace, pod.Name)
 	}
-	return w.createOrUpdate(ctx, pod, entries)
 }
 
-// statelessPodGetsNoEndpoint reports whether the configuration omits the SpiderEndpoint of a stateless pod
-// with these journal entries. A pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status
-// does not list the NICs' addresses.
-func (w *Writer) statelessPodGetsNoEndpoint(entries []lease.Entry) bool {
-	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsDRAInterfaceName(e.Owner.Interface) })
-}
-
-// addressesNeedLatePinning reports whether the pod's addresses were assigned without a pin, but should now be
-// pinned to the pod's name. That happens if a StatefulSet has since become the pod's owner, or if stable
-// addresses were disabled when the pod started.
-func (w *Writer) addressesNeedLatePinning(pod *corev1.Pod, entries []lease.Entry) bool {
-	if !slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Adoptable() }) {
-		return false
+func (w *Writer) enqueueIfOutdated(namespace, name string) {
+	f := w.cachedFacts(subject{namespace, name, name, periodic})
+	for _, s := range f.subjects() {
+		// A rule that has to wait is asked again by the next check.
+		if d, missing, _ := next(w.cachedFacts(s)); missing != nil || d.action != leave || f.needsLatePinning() {
+			w.Enqueue(namespace, name)
+		}
 	}
-	id := w.Identities.IdentityOf(pod)
-	return id.KeepsAddressesByPodName()
 }
 
 // RefillCacheFromList fills the cache with this node's SpiderEndpoints, read from the API server's watch
@@ -292,112 +287,9 @@ func (w *Writer) RefillCacheFromList(ctx context.Context) error {
 	return nil
 }
 
-// findPodAndJournalEntries returns the pod on this node that the named SpiderEndpoint describes, or nil. It also
-// returns the journal entries that belong in the SpiderEndpoint. name is the name of a pod or of a virtual
-// machine.
-func (w *Writer) findPodAndJournalEntries(namespace, name string) (*corev1.Pod, []lease.Entry) {
-	if pod, ok := w.cachedPod(namespace, name); ok {
-		return pod, w.journalEntriesOfPod(pod)
-	}
-	for _, e := range w.journalEntriesByName(namespace, name) {
-		if e.State != lease.Assigned || !e.BelongsToVirtualMachine() {
-			continue
-		}
-		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.RuntimePodUID(pod) == e.Owner.PodUID {
-			return pod, w.journalEntriesOfPod(pod)
-		}
-	}
-	return nil, nil
-}
-
 // cachedPod returns a pod of this node from the informer's cache.
 func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 	return w.Pods.Get(namespace + "/" + name)
-}
-
-// errPodNotInInformerYet means that a pod has addresses in the journal but is not in the informer's cache yet.
-var errPodNotInInformerYet = errors.New("the watch does not show the pod yet")
-
-// checkNoPodMissingFromInformer returns [errPodNotInInformerYet] if the journal has assigned addresses for a
-// pod with this name. The caller has found no such pod in the informer, but the informer may lag: it may
-// still have an earlier pod with the name, or no pod.
-func (w *Writer) checkNoPodMissingFromInformer(namespace, name string) error {
-	assigned := w.Lessee.Where(func(e *lease.Entry) bool {
-		hasName := e.Pod == name || e.Bearer == name
-		return e.State == lease.Assigned && e.Namespace == namespace && hasName && e.PoolKnown()
-	})
-	if len(assigned) > 0 {
-		return errPodNotInInformerYet
-	}
-	return nil
-}
-
-// createOrUpdate writes the SpiderEndpoint of a pod with these journal entries. It starts from the cached
-// object, and fetches the object only after a cache miss or a write conflict. For a stateless pod, a cache
-// miss needs no fetch once the cache is filled: only this node writes that pod's SpiderEndpoint, and the name
-// of an earlier pod is rarely reused.
-func (w *Writer) createOrUpdate(ctx context.Context, pod *corev1.Pod, entries []lease.Entry) error {
-	old, known := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: entries[0].Pod})
-	presumedMissing := !known && !entries[0].Sticky && w.View.isCacheFilled()
-	if known || presumedMissing {
-		err := w.writeIfChanged(ctx, pod, entries, old)
-		if !errors.Is(err, lease.ErrConflict) {
-			return err
-		}
-	}
-	old, err := w.View.Endpoint(ctx, pod.Namespace, entries[0].Pod)
-	if err != nil && !errors.Is(err, lease.ErrNotFound) {
-		return fmt.Errorf("read the endpoint: %w", err)
-	}
-	return w.writeIfChanged(ctx, pod, entries, old)
-}
-
-// writeIfChanged updates the SpiderEndpoint old to match a pod's journal entries. old is the zero value if
-// the object does not exist. An up-to-date object is not written, unless an earlier update got no response
-// and could still change it.
-func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, old lease.Endpoint) error {
-	next := w.desiredEndpoint(old, pod, entries)
-	if w.isUpToDate(&old, &next) {
-		return nil
-	}
-	if old.Version != "" && old.PodUID != next.PodUID {
-		// A newer pod with the same name may run on another node. That node's agent then writes the endpoint.
-		at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name)
-		if err != nil || at.UID != string(pod.UID) {
-			return cluster.IgnoreNotFound(err)
-		}
-		// During a live migration, the virtual machine's newer pod is on the node that has the lease.
-		if entries[0].BelongsToVirtualMachine() {
-			if held, err := w.isLeasedAndPinned(ctx, &entries[0]); err != nil || !held {
-				return err
-			}
-			if err := w.checkNoNewerVirtualMachinePod(ctx, pod, &old); err != nil {
-				return err
-			}
-		}
-	}
-	owner := w.ownerOf(pod, &entries[0])
-	next.OwnerKind, next.OwnerName = owner.kind, owner.name
-	return w.putEndpoint(ctx, next)
-}
-
-// isUpToDate reports whether a SpiderEndpoint has the wanted content, and no unanswered update could still
-// change it.
-func (w *Writer) isUpToDate(is, want *lease.Endpoint) bool {
-	if !samePodOwnerAndAddresses(is, want) || !w.View.hasNoUnansweredUpdate(nameOf(want)) {
-		return false
-	}
-	return !w.View.crdStoresNetworkFields() || slices.Equal(networksOf(is), networksOf(want))
-}
-
-// putEndpoint writes an endpoint in the name of this node. Even the endpoint of the same pod can name another one, if
-// the pod was bound again after a restore of etcd.
-func (w *Writer) putEndpoint(ctx context.Context, e lease.Endpoint) error {
-	e.Node = w.Node.Name
-	if _, err := w.View.PutEndpoint(ctx, e); err != nil {
-		return fmt.Errorf("write the endpoint: %w", err)
-	}
-	return nil
 }
 
 // journalEntriesOfPod returns the journal entries that belong in the endpoint of a pod.

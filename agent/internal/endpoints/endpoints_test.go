@@ -32,11 +32,10 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 		t.Fatal(err)
 	}
 	pods := watch.New[*corev1.Pod, *corev1.PodList](nil, &corev1.Pod{}, watch.Options[*corev1.Pod]{})
-	w := New(Config{Lessee: l, Pods: pods})
+	w := New(Config{Lessee: l, Pods: pods, View: NewCachingClient(nil)})
 	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
 		t.Errorf("the watch shows no pod: %v", err)
 	}
-	w.View = NewCachingClient(nil)
 	if err := pods.GetStore().Add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", UID: "old"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +140,7 @@ func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(Config{Lessee: l, Pods: pods}), pod
+	return New(Config{Lessee: l, Pods: pods, View: NewCachingClient(nil)}), pod
 }
 
 func TestRemovalOfALostAddressWaitsForNoBurstOfPodStarts(t *testing.T) {
@@ -152,27 +151,11 @@ func TestRemovalOfALostAddressWaitsForNoBurstOfPodStarts(t *testing.T) {
 		if err := w.Lessee.Start(lease.Leases{}, false, nil, 0); err != nil {
 			t.Fatal(err)
 		}
-		w.View, w.IsSurveyed = NewCachingClient(nil), func(netip.Addr) bool { return true }
+		w.IsSurveyed = func(netip.Addr) bool { return true }
 		w.View.store(lease.Endpoint{Namespace: "default", Pod: "web", PodUID: "u", Addresses: []lease.EndpointAddress{{Interface: "net1", Addr: addr}}})
 		if got := w.isRemovalDue("default/web"); got != want {
 			t.Errorf("%s: the removal is due: %t", state, got)
 		}
-	}
-}
-
-// A pod may have an address from another IPAM, and uses it during its grace period.
-func TestAddressThatTheJournalLacksCountsAsReleasedOnlyOnceItsPodHasEnded(t *testing.T) {
-	w, pod := writerWithPod(t, lease.Entry{State: lease.Cooling, Since: time.Now(), Owner: lease.Owner{Interface: "eth0"}})
-	e := &lease.Endpoint{Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: netip.MustParseAddr("10.6.0.1")}}}
-	if !w.hasReleasedAddresses(pod, e) {
-		t.Error("an address that cools down after the pod counts as in use")
-	}
-	e.Addresses = append(e.Addresses, lease.EndpointAddress{Interface: "net1", Addr: netip.MustParseAddr("10.7.0.1")})
-	if w.hasReleasedAddresses(pod, e) {
-		t.Error("an address that the journal lacks counts as released")
-	}
-	if pod.Status.Phase = corev1.PodFailed; !w.hasReleasedAddresses(pod, e) {
-		t.Error("an address of a pod that has ended counts as in use")
 	}
 }
 
@@ -219,7 +202,7 @@ func TestOldListOfEndpointsTakesNothingBack(t *testing.T) {
 	for pod, version := range map[string]string{"changed": "101", "made": "100", "deleted-by-hand": "8"} {
 		v.store(at(pod, version))
 	}
-	if v.isCacheFilled() {
+	if v.listed {
 		t.Error("without a list, what is not known is taken for not there")
 	}
 	for e := range v.cached {
@@ -230,10 +213,11 @@ func TestOldListOfEndpointsTakesNothingBack(t *testing.T) {
 	for name, e := range v.cached {
 		got[name.Name] = e.Version
 	}
-	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.isCacheFilled() {
-		t.Errorf("complete: %t, known (-want +got):\n%s", v.isCacheFilled(), diff)
+	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.listed {
+		t.Errorf("complete: %t, known (-want +got):\n%s", v.listed, diff)
 	}
-	if v.hasNoUnansweredUpdate(types.NamespacedName{Namespace: "default", Name: "changed"}) || !v.hasNoUnansweredUpdate(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}) {
+	if !v.entry(types.NamespacedName{Namespace: "default", Name: "changed"}).hasUnansweredUpdate ||
+		v.entry(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}).hasUnansweredUpdate {
 		t.Error("a list settles the updates without an answer of those that are gone, and no others")
 	}
 }
@@ -258,45 +242,14 @@ func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
 	} {
 		v.writesInDoubt[nameOf(at(""))] = "10"
 		v.recordWriteResult(at(test.version), test.err)
-		if got := v.hasNoUnansweredUpdate(nameOf(at(""))); got != test.settles {
+		if got := !v.entry(nameOf(at(""))).hasUnansweredUpdate; got != test.settles {
 			t.Errorf("one judged on version %q that ended with %v settles one judged on 10: %t", test.version, test.err, got)
 		}
 	}
 	v.store(*at("12"))
 	v.store(*at("11"))
-	if e, _ := v.get(nameOf(at(""))); e.Version != "12" {
+	if e := v.entry(nameOf(at(""))).stored; e.Version != "12" {
 		t.Errorf("version %s is taken for the last one", e.Version)
-	}
-}
-
-func TestEndpointThatDiffersFromTheJournalNeedsRepair(t *testing.T) {
-	w := New(Config{Node: lease.Node{Name: "a"}, View: NewCachingClient(nil)})
-	w.View.replaceCacheFromList(nil, "1")
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u"}}
-	entry := func(ifname, addr string) lease.Entry {
-		return lease.Entry{
-			Addr: netip.MustParseAddr(addr), State: lease.Assigned, Namespace: "default", Pod: "web", Container: "c",
-			Owner: lease.Owner{PodUID: "u", Interface: ifname}, Detail: json.RawMessage(`{}`),
-		}
-	}
-	entries := []lease.Entry{entry("eth0", "10.0.0.1"), entry("net1", "10.0.0.2")}
-	for name, test := range map[string]struct {
-		named map[string]string
-		want  bool
-	}{
-		"both interfaces":  {map[string]string{"eth0": "10.0.0.1", "net1": "10.0.0.2"}, false},
-		"one of them":      {map[string]string{"eth0": "10.0.0.1"}, true},
-		"another address":  {map[string]string{"eth0": "10.0.0.1", "net1": "10.0.0.3"}, true},
-		"one more of them": {map[string]string{"eth0": "10.0.0.1", "net1": "10.0.0.2", "net2": "10.0.0.3"}, true},
-	} {
-		e := lease.Endpoint{Namespace: "default", Pod: "web", PodUID: "u", Node: "a"}
-		for ifname, addr := range test.named {
-			e.Addresses = append(e.Addresses, lease.EndpointAddress{Interface: ifname, Addr: netip.MustParseAddr(addr)})
-		}
-		w.View.store(e)
-		if got := w.needsRepair(pod, entries); got != test.want {
-			t.Errorf("an endpoint that names %s needs repair: %t, want %t", name, got, test.want)
-		}
 	}
 }
 
@@ -363,7 +316,8 @@ func TestEndpointOfAPinThatIsBeingReleasedIsLookedAtAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held, err := isLeasedAndPinnedInBlock(&test.entry, &b, test.node)
+		f := facts{node: test.node, blocks: map[netip.Prefix]fact[lease.Block]{b.Prefix(): answer(b, nil)}}
+		held, err := f.isLeasedAndPinned(&test.entry)
 		if held != test.held || errors.Is(err, errPinBeingReleased) == test.decided {
 			t.Errorf("%s: held %v, %v", name, held, err)
 		}

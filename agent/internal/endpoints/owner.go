@@ -1,41 +1,76 @@
 package endpoints
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// endpointOwner is the owner that a SpiderEndpoint names.
-type endpointOwner struct {
-	kind, name string
-	endsWith   lease.Reference
-}
-
-// ownerOf returns the owner for the SpiderEndpoint of a pod, whose first address has this journal entry. That is
+// ownerOf returns the owner for the SpiderEndpoint of the pod, whose first address has this journal entry. That is
 // the pod's present owner. But whether an address is pinned to a virtual machine or to a pod's name was decided at
 // its ADD, and the endpoint has to agree with the pin whatever a tenant writes into the pod later.
-func (w *Writer) ownerOf(pod *corev1.Pod, first *lease.Entry) (o endpointOwner) {
-	o.kind, o.name = identity.TopOwner(pod)
+func (f *facts) ownerOf(first *lease.Entry) (kind, name string, endsWith lease.Reference) {
+	kind, name = identity.TopOwner(f.pod)
 	if !first.Sticky {
-		return o
+		return kind, name, lease.Reference{}
 	}
-	o.endsWith = w.Identities.IdentityOf(pod).EndsWith
-	isMachine := identity.IsMachineEndpoint(&lease.Endpoint{Sticky: true, OwnerKind: o.kind, EndsWith: o.endsWith})
-	if isMachine != first.BelongsToVirtualMachine() {
-		o.kind, o.name = workloadKindAndName(first)
-		o.endsWith = first.EndsWith
+	if identity.IsMachineEndpoint(&lease.Endpoint{Sticky: true, OwnerKind: kind, EndsWith: f.id.EndsWith}) == first.BelongsToVirtualMachine() {
+		return kind, name, f.id.EndsWith
 	}
-	return o
+	kind, name = workloadKindAndName(first)
+	return kind, name, first.EndsWith
 }
 
-// noteOrphaningOrAdoption updates the kind of owner in a SpiderEndpoint that outlives its pod, if the pod has
-// lost or regained its owner. A controller that was down learns from this that the pod's StatefulSet was deleted
-// with --cascade=orphan ([identity.RetainedAfter]). Any other change of the owner is not worth a write.
-func noteOrphaningOrAdoption(e *lease.Endpoint, kind string) {
-	wasBare, isBare := e.OwnerKind == identity.OwnerKindOfBarePod, kind == identity.OwnerKindOfBarePod
-	if wasBare != isBare {
-		e.OwnerKind = kind
+// workloadKindAndName returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
+// a StatefulSet or a virtual machine.
+func workloadKindAndName(e *lease.Entry) (kind, name string) {
+	switch {
+	case e.BelongsToVirtualMachine():
+		return e.Kind, e.Pod
+	case e.EndsWith != lease.Reference{}:
+		return e.EndsWith.Kind, e.EndsWith.Name
 	}
+	name, _, _ = identity.SplitStatefulSetPodName(e.Pod)
+	return "StatefulSet", name
+}
+
+// OtherPodsOfVirtualMachine lists the pods of a virtual machine, except the given pod and pods that have
+// ended. It uses a quorum read.
+func OtherPodsOfVirtualMachine(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
+	pods, err := cluster.ListPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
+	if err != nil {
+		return nil, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
+	}
+	return slices.DeleteFunc(pods, func(other corev1.Pod) bool {
+		of, _ := identity.VirtualMachineNameOf(&other)
+		return of != machine || other.UID == pod.UID || cluster.HasTerminalPhase(&other)
+	}), nil
+}
+
+// errVirtualMachineMigrating means that a virtual machine is migrating, and that its endpoint belongs to the
+// newer pod. The error lasts until one of the two pods has ended.
+var errVirtualMachineMigrating = errors.New("the endpoint shows a later pod of the virtual machine")
+
+// checkNoNewerVirtualMachinePod returns [errVirtualMachineMigrating] if the virtual machine's SpiderEndpoint
+// names a pod that is newer than this node's pod and has not ended. The lease alone does not show which pod is
+// current: if the machine migrates to different networks, the source and target nodes both have leases for
+// it.
+func (f *facts) checkNoNewerVirtualMachinePod(d *draft) error {
+	others, err := f.machinePods.get()
+	for _, other := range others {
+		onlyOtherIsTarget := identity.IsMigrationTarget(&other) && !identity.IsMigrationTarget(f.pod)
+		later := f.pod.CreationTimestamp.Before(&other.CreationTimestamp) || onlyOtherIsTarget
+		if string(other.UID) == d.PodUID && later {
+			return errVirtualMachineMigrating
+		}
+	}
+	return err
 }

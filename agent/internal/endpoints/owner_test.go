@@ -11,7 +11,7 @@ import (
 )
 
 func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
-	w := New(Config{Identities: identity.AddressKeepingRules{StatefulSets: true, Machines: true}})
+	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true}
 	owners := []metav1.OwnerReference{
 		{APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: "web-0", UID: "machine", Controller: new(true)},
 		{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", UID: "set", Controller: new(true)},
@@ -26,8 +26,8 @@ func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
 					Namespace: "default", Name: "web-0", OwnerReferences: []metav1.OwnerReference{owner},
 					Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{identity.KeepAnnotation: keep},
 				}}
-				o := w.ownerOf(pod, &pinned)
-				e := lease.Endpoint{Namespace: "default", Pod: "web-0", Sticky: true, OwnerKind: o.kind, EndsWith: o.endsWith}
+				e := lease.Endpoint{Namespace: "default", Pod: "web-0", Sticky: true}
+				e.OwnerKind, e.OwnerName, e.EndsWith = (&facts{pod: pod, id: rules.IdentityOf(pod)}).ownerOf(&pinned)
 				if got := identity.OfEndpoint(&e, ""); got != pinned.Identity() {
 					t.Errorf("with owner %q and keep-address %q, the endpoint is of %s, and the pin of %s", owner.Kind, keep, got, pinned.Identity())
 				}

@@ -25,11 +25,7 @@ func replayed(addresses ...lease.EndpointAddress) string {
 	for _, a := range addresses {
 		e.Addresses = withAddressUnlessReplaced(e.Addresses, a)
 	}
-	var texts []string
-	for _, a := range sortedInterfaceAddresses(&e) {
-		texts = append(texts, a.ifname+" "+a.addr.String())
-	}
-	return strings.Join(texts, ", ")
+	return strings.Join(addressesOf(&e), ", ")
 }
 
 func TestOrderOfTwoReplaysDoesNotMatter(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -23,7 +24,8 @@ type CachingClient struct {
 	OnUpdate func(was, is *lease.Endpoint)
 
 	mu sync.Mutex
-	// listed is set once a list of the node's SpiderEndpoints has filled the cache.
+	// listed is set once a list of the node's SpiderEndpoints has filled the cache. From then on, an endpoint that is
+	// not cached most likely does not exist.
 	listed bool
 	// networksPruned is set if the API server dropped the network fields from the last SpiderEndpoint that
 	// was written with such fields. That means that the installed CRD comes from an earlier Holdfast version
@@ -37,14 +39,12 @@ type CachingClient struct {
 	// and the ADDs of its other interfaces still have to know about it.
 	awaited map[types.NamespacedName]lease.Endpoint
 	// confirmed holds the addresses that the journal lacks and that their blocks have confirmed since the last list.
-	confirmed map[listedAddress]bool
+	confirmed map[endpointVersion][]netip.Addr
 }
 
-// listedAddress is an address in one version of an endpoint.
-type listedAddress struct {
-	endpoint types.NamespacedName
-	version  string
-	addr     netip.Addr
+type endpointVersion struct {
+	name    types.NamespacedName
+	version string
 }
 
 func nameOf(e *lease.Endpoint) types.NamespacedName {
@@ -55,7 +55,7 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 func NewCachingClient(c lease.Cluster) *CachingClient {
 	return &CachingClient{
 		Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{},
-		awaited: map[types.NamespacedName]lease.Endpoint{}, confirmed: map[listedAddress]bool{},
+		awaited: map[types.NamespacedName]lease.Endpoint{}, confirmed: map[endpointVersion][]netip.Addr{},
 	}
 }
 
@@ -74,11 +74,11 @@ func (v *CachingClient) Endpoint(ctx context.Context, namespace, pod string) (le
 }
 
 func (v *CachingClient) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
-	e, err := v.withoutUngrantedRequests(ctx, e)
+	e, err := withoutUngrantedRequests(e, func(addr netip.Addr) (lease.Block, error) { return readBlock(ctx, v, addr) })
 	if err != nil {
 		return lease.Endpoint{}, err
 	}
-	was, _ := v.get(nameOf(&e))
+	was := v.entry(nameOf(&e)).stored
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
 		v.store(stored)
@@ -101,16 +101,6 @@ func (v *CachingClient) DeleteEndpoint(ctx context.Context, e lease.Endpoint) er
 	return err
 }
 
-// deleteUnlessChanged deletes an endpoint as it is cached. If it has changed or is gone, only the cached copy is dropped.
-func (v *CachingClient) deleteUnlessChanged(ctx context.Context, cached lease.Endpoint) error {
-	err := v.DeleteEndpoint(ctx, cached)
-	if errors.Is(err, lease.ErrConflict) || errors.Is(err, lease.ErrNotFound) {
-		v.forget(nameOf(&cached))
-		return nil
-	}
-	return err
-}
-
 // store caches an endpoint, unless a later version is cached.
 func (v *CachingClient) store(e lease.Endpoint) {
 	v.mu.Lock()
@@ -120,16 +110,12 @@ func (v *CachingClient) store(e lease.Endpoint) {
 	}
 }
 
-func (v *CachingClient) markConfirmed(e *lease.Endpoint, addr netip.Addr) {
+func (v *CachingClient) confirm(e *lease.Endpoint, addrs []netip.Addr) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.confirmed[listedAddress{nameOf(e), e.Version, addr}] = true
-}
-
-func (v *CachingClient) isConfirmed(e *lease.Endpoint, addr netip.Addr) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.confirmed[listedAddress{nameOf(e), e.Version, addr}]
+	if at := (endpointVersion{nameOf(e), e.Version}); len(addrs) > 0 {
+		v.confirmed[at] = slices.Concat(v.confirmed[at], addrs)
+	}
 }
 
 func (v *CachingClient) forget(name types.NamespacedName) {
@@ -155,38 +141,29 @@ func (v *CachingClient) recordWriteResult(e *lease.Endpoint, err error) {
 	}
 }
 
-func (v *CachingClient) crdStoresNetworkFields() bool { return !v.networksPruned.Load() }
-
-// isCacheFilled reports whether a list has filled the cache. From then on, an endpoint that is not cached most
-// likely does not exist.
-func (v *CachingClient) isCacheFilled() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.listed
+// A cacheEntry is what the cache knows about one endpoint at one moment.
+type cacheEntry struct {
+	// stored is the endpoint, or the zero value.
+	stored                                      lease.Endpoint
+	wasCached, isCacheFilled, crdStoresNetworks bool
+	// hasUnansweredUpdate is set if an update by this agent could still take effect.
+	hasUnansweredUpdate bool
+	confirmed           []netip.Addr
 }
 
-// get returns an endpoint from the cache.
-func (v *CachingClient) get(name types.NamespacedName) (e lease.Endpoint, ok bool) {
+func (v *CachingClient) entry(name types.NamespacedName) cacheEntry {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	e, ok = v.cached[name]
-	return e, ok
+	e, cached := v.cached[name]
+	_, inDoubt := v.writesInDoubt[name]
+	return cacheEntry{e, cached, v.listed, !v.networksPruned.Load(), inDoubt, v.confirmed[endpointVersion{name, e.Version}]}
 }
 
-// all returns the cached endpoints.
-func (v *CachingClient) all() []lease.Endpoint {
+// all returns the cached endpoints, and whether a list has filled the cache.
+func (v *CachingClient) all() (cached []lease.Endpoint, isFilled bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.Collect(maps.Values(v.cached))
-}
-
-// hasNoUnansweredUpdate reports whether this agent has no unanswered update of the endpoint that could still
-// take effect.
-func (v *CachingClient) hasNoUnansweredUpdate(name types.NamespacedName) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	_, doubtful := v.writesInDoubt[name]
-	return !doubtful
+	return slices.Collect(maps.Values(v.cached)), v.listed
 }
 
 // ForgetDeletedPod drops the SpiderEndpoint of a deleted pod from the cache, because Kubernetes garbage
@@ -223,4 +200,26 @@ func (v *CachingClient) replaceCacheFromList(listed []lease.Endpoint, version st
 		_, there := now[name]
 		return !there
 	})
+}
+
+// noteRequests remembers an endpoint that awaits its first pod, and marks its addresses as requests.
+func (v *CachingClient) noteRequests(e lease.Endpoint) lease.Endpoint {
+	if !cluster.AwaitsFirstPod(&e) {
+		return e
+	}
+	for _, a := range e.Addresses {
+		e.Requested = append(e.Requested, a.Addr)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.awaited[nameOf(&e)] = e
+	return e
+}
+
+// Awaited returns an endpoint as it was while it awaited its first pod. The result is empty unless this agent has
+// read the endpoint in that state.
+func (v *CachingClient) Awaited(namespace, name string) *lease.Endpoint {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return new(v.awaited[types.NamespacedName{Namespace: namespace, Name: name}])
 }

@@ -25,7 +25,6 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 		{Interface: "net1", Addr: netip.MustParseAddr("10.0.0.1")}, {Interface: "net1", Addr: netip.MustParseAddr("fd00::1")},
 		{Interface: "net2", Addr: netip.MustParseAddr("10.0.0.2")},
 	}}
-	w := New(Config{})
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "a, b, c"}}}
 	for name, test := range map[string]struct {
 		entry lease.Entry
@@ -39,7 +38,7 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 		"a lost journal, of a v6 only": {answered("net1", "fd00::1", lease.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},
 	} {
 		var got []string
-		for _, a := range w.desiredEndpoint(old, pod, []lease.Entry{test.entry}).Addresses {
+		for _, a := range (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{test.entry}).Addresses {
 			got = append(got, a.Interface+" "+a.Addr.String())
 		}
 		if strings.Join(got, ", ") != test.want {
@@ -54,7 +53,7 @@ func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 	entry := lease.Entry{Addr: first.Addr, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
 	for networks, want := range map[string]int{"": 1, "net": 2, "[": 2} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}}
-		if got := New(Config{}).desiredEndpoint(old, pod, []lease.Entry{entry}).Addresses; len(got) != want {
+		if got := (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{entry}).Addresses; len(got) != want {
 			t.Errorf("a pod with the networks %q: the endpoint names %v, want %d addresses", networks, got, want)
 		}
 	}
@@ -104,7 +103,7 @@ func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
 			{Addr: netip.MustParseAddr("10.5.0.1"), State: lease.Assigned, Owner: lease.Owner{Interface: "eth0"}, Detail: json.RawMessage(`{}`)},
 		}
 		journal[pinned].Sticky = true
-		got := New(Config{}).desiredEndpoint(lease.Endpoint{Sticky: true}, &corev1.Pod{}, entriesForEndpoint(journal))
+		got := (&facts{pod: &corev1.Pod{}}).desiredEndpoint(lease.Endpoint{Sticky: true}, entriesForEndpoint(journal))
 		if !got.Sticky || len(got.Addresses) != 2 {
 			t.Errorf("%s is pinned, and the endpoint is %+v", journal[pinned].Addr, got)
 		}
@@ -120,7 +119,7 @@ func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) 
 	for ifname, isKept := range map[string]bool{"eth0": false, "net1": true} {
 		pod := &corev1.Pod{Status: corev1.PodStatus{PodIP: "10.0.0.1", PodIPs: []corev1.PodIP{{IP: "10.0.0.1"}}}}
 		pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": `[{"interface": "` + ifname + `", "ips": ["10.0.0.2"]}]`}
-		if next := New(Config{}).desiredEndpoint(old, pod, []lease.Entry{answered}); next.Has(earlier) != isKept {
+		if next := (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{answered}); next.Has(earlier) != isKept {
 			t.Errorf("the annotation lists %s on %s, and the endpoint has %v", earlier, ifname, next.Addresses)
 		}
 	}
@@ -133,7 +132,7 @@ func TestRequestThatTheJournalHasNeedsNoPinToBeRecorded(t *testing.T) {
 		Sticky: true, Requested: []netip.Addr{granted, undecided},
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: granted}, {Interface: "net1", Addr: undecided}},
 	}
-	next := New(Config{}).desiredEndpoint(exported, &corev1.Pod{}, []lease.Entry{answered})
+	next := (&facts{pod: &corev1.Pod{}}).desiredEndpoint(exported, []lease.Entry{answered})
 	if !slices.Equal(next.Requested, []netip.Addr{undecided}) {
 		t.Errorf("%v are still requests, want only %s", next.Requested, undecided)
 	}
