@@ -76,7 +76,7 @@ verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated fil
 # others, so more packages and tests than cores run.
 GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@$${run:-}.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./internal/controller ./agent ./cmd/... ./agent/node ./internal/jobs/... ./internal/kube/apitest
+LONGEST = ./internal/manager ./agent ./cmd/... ./agent/node ./internal/jobs/... ./internal/testing/apitest
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
@@ -193,7 +193,7 @@ mutants: test-programs ## plant each bug of mutants/ in the protocol, and see th
 judge: ## plant each bug of mutants/seeds, and see that the simulation's judge catches it within SEEDS=200 (ONLY=keep: those whose names begin so)
 	@go run ./mutants -judge -json $(RESULTS)/judge.json $(if $(SEEDS),-seeds $(SEEDS)) $(ONLY)
 
-LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/compat/releases.txt))
+LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/testing/compat/releases.txt))
 $(LAST_RELEASE)/holdfast-cni:
 	rm -rf $(@D) $(@D).tree && mkdir -p $(@D).tree
 	git archive $(notdir $(@D)) | tar --extract --directory $(@D).tree
@@ -226,7 +226,7 @@ counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is 
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
 	LONG=yes go test -count 1 -v -run '^(TestCoordinatorStaysWithinItsNetlinkBudgets|TestPluginsStayWithinTheirSystemCalls)$$' ./cmd/holdfast-cni
-	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/dns ./internal/controller/gc ./internal/controller/pins
+	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/feature/dns ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission
 
 .PHONY: scale scale-controller
@@ -239,7 +239,7 @@ scale-controller: build $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm ## the con
 
 microbench: ## the hot paths with their allocations, ten times, for benchstat (into build/bench/micro.txt)
 	@mkdir -p $(BUILD)/bench
-	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease ./agent/journal ./internal/kube/ipblock ./internal/selection ./cni | tee $(BUILD)/bench/micro.txt
+	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease ./agent/journal ./internal/kube/ipblock ./internal/ipam/selection ./cni | tee $(BUILD)/bench/micro.txt
 
 kind-up: ## start the kind cluster, or reuse it
 	@kind/up
@@ -268,7 +268,7 @@ build: ## the programs, static, into build/bin
 
 # The image has these reference plugins. The release reads the same list.
 PLUGINS := github.com/containernetworking/plugins
-PLUGIN_LIST := internal/jobs/install/reference-plugins.txt
+PLUGIN_LIST := internal/install/reference-plugins.txt
 
 image: build ## the product's image, holdfast:dev
 	@rm -rf $(BUILD)/image && mkdir -p $(BUILD)/image
@@ -313,7 +313,7 @@ $(BIN)/cosign:
 	@tools/cosign $(BIN)
 
 .PHONY: api-server
-api-server: $(BIN)/etcd $(BIN)/kube-apiserver ## the programs that some tests start, see internal/kube/apitest
+api-server: $(BIN)/etcd $(BIN)/kube-apiserver ## the programs that some tests start, see internal/testing/apitest
 
 # `make kind-up` builds them too, where it compiles Kubernetes.
 $(BIN)/etcd $(BIN)/kube-apiserver &:

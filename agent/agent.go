@@ -12,9 +12,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/agent/node"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 )
 
 // Config, GC and Duration are the configuration types that the agent and the controller share.
@@ -93,12 +93,12 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c Config, log *slog.Lo
 	case RoleNode:
 		return node.Run(panics.WithGuard(ctx, nil), rc, nodeOptions, c, log)
 	case RoleCluster:
-		return controller.Run(ctx, rc, controller.Options{
+		return manager.Run(ctx, rc, manager.Options{
 			Options: o.daemonOptions(filepath.Join(filepath.Dir(o.Journal), "controller.history")), WebhookAddress: o.WebhookAddress,
 		}, c, log)
 	case "", RoleAll:
 		return daemon.Run(ctx, rc, nodeOptions.Options, log, func(ctx context.Context, d *daemon.Daemon) error {
-			cluster := controller.New(d, controller.Options{WebhookAddress: o.WebhookAddress, InAgent: true}, c)
+			cluster := manager.New(d, manager.Options{WebhookAddress: o.WebhookAddress, InAgent: true}, c)
 			group, ctx := errgroup.WithContext(ctx)
 			group.Go(func() error { return cluster.Webhook(ctx) })
 			// Only the controller recovers from panics. An agent has to start again from its journal.

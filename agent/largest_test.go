@@ -27,17 +27,17 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/boundedtest"
 )
 
 const (
@@ -143,7 +143,7 @@ func measureCost(t *testing.T) (judge func()) {
 func (r *scene) startAllDuties() <-chan http.Handler {
 	settings, webhook := DefaultConfig(), make(chan http.Handler, 1)
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
-	o := controller.Options{
+	o := manager.Options{
 		Options:        daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history")},
 		EndpointSlices: true, ReplacePods: true, WebhookAddress: "unused",
 	}
@@ -153,7 +153,7 @@ func (r *scene) startAllDuties() <-chan http.Handler {
 		return nil
 	}
 	runProgram(r.T, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
-		return controller.Run(controller.WithWebhookServer(ctx, serve), r.config, o, settings, log)
+		return manager.Run(manager.WithWebhookServer(ctx, serve), r.config, o, settings, log)
 	})
 	return webhook
 }

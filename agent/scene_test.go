@@ -25,12 +25,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -122,9 +122,9 @@ func newScene(t *testing.T, server *rest.Config) *scene {
 	}
 	settings := DefaultConfig()
 	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
-	o := controller.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
+	o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
 	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
-		return controller.Run(ctx, apitest.As(t, server, apitest.ControllerAccount), o, settings, log)
+		return manager.Run(ctx, apitest.As(t, server, apitest.ControllerAccount), o, settings, log)
 	})
 	return r
 }

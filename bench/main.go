@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // options are the command's flags.

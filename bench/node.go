@@ -18,9 +18,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/cniconf"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/networkstatus"
+	"github.com/holdfast-ipam/holdfast/internal/network/cniconf"
+	"github.com/holdfast-ipam/holdfast/internal/network/networkstatus"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // These constants describe the networks of the node. No packet leaves the benchmark's namespaces.

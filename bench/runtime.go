@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
-	"github.com/holdfast-ipam/holdfast/internal/cniconf"
+	"github.com/holdfast-ipam/holdfast/internal/network/cniconf"
 )
 
 // chainPod is a pod of the scenario "chain", and its sandbox.

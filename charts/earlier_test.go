@@ -18,7 +18,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/component-helpers/auth/rbac/validation"
 
-	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // Helm changes what all nodes share at once, and the pods of agents and Multus follow node by node, or never with

@@ -83,7 +83,7 @@ func TestEveryValueOfSpiderpoolHasAnEffectOrANote(t *testing.T) {
 	for _, key := range []string{"install", "namespace", "labels", "annotations"} {
 		known = append(known, "spiderpoolController.prometheus.prometheusRule."+key)
 	}
-	for _, path := range leaves(readYAML[map[string]any](t, "../internal/jobs/takeover/testdata/values.yaml")) {
+	for _, path := range leaves(readYAML[map[string]any](t, "../internal/feature/takeover/testdata/values.yaml")) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.HasPrefix(path+".", k+".") }) {
 			t.Errorf("the chart accepts %s without a word", path)
 		}

@@ -10,8 +10,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 const (

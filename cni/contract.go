@@ -6,7 +6,7 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
 )
 
 // DefaultSocket is where the agent listens when a network configuration

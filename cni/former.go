@@ -7,7 +7,7 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
 )
 
 // formerSection is what the keys of a former IPAM demand of the result. Pools still supply the addresses. The

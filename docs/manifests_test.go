@@ -20,11 +20,11 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // listExampleFiles returns the paths of all files in examples/, except the index.
@@ -113,13 +113,13 @@ func (r *loopbackRelease) startController(webhookAddress string, certificate adm
 		}
 	}
 	settings := apitest.Must[daemon.Config](r)(daemon.LoadConfig(filepath.Join(r.dir, "conf.yml")))
-	options := controller.Options{WebhookAddress: webhookAddress, Options: daemon.Options{
+	options := manager.Options{WebhookAddress: webhookAddress, Options: daemon.Options{
 		NodeName: "control-plane", Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.dir, "history"),
 	}}
 	var running sync.WaitGroup
 	r.Cleanup(running.Wait)
 	running.Go(func() {
-		err := controller.Run(r.Context(), r.config, options, settings, slog.New(slog.DiscardHandler))
+		err := manager.Run(r.Context(), r.config, options, settings, slog.New(slog.DiscardHandler))
 		if err != nil && r.Context().Err() == nil {
 			r.Errorf("the controller has ended: %v", err)
 		}

@@ -35,7 +35,7 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 			all(t, `Name: +"([a-z-]+)",\s+Usage: +"[^"\x60]*",\s+(?:Description|ArgsUsage|Flags|Action)`, strings.ReplaceAll(sources(t, "cmd/holdfast"), `"holdfast",`, "")),
 			all(t, "`holdfast ([a-z-]+)", section(t, "commands.md", "holdfast"))},
 		{"results of a takeover",
-			all(t, `(?:FindingCategory = |Unread .*json:)"(\w+)"`, sources(t, "internal/jobs/takeover")),
+			all(t, `(?:FindingCategory = |Unread .*json:)"(\w+)"`, sources(t, "internal/feature/takeover")),
 			all(t, "`(\\w+)`", strings.Join(all(t, "(?m)^\\| (`[^|]*)", section(t, "coming-from-another-ipam.md", "From Spiderpool")), " "))},
 		{"ports",
 			all(t, `(?m)[pP]ort: (\d+)$`, read(t, "../charts/holdfast/values.yaml")),
@@ -54,7 +54,7 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 // The table has the limits in the order of the code.
 func TestTableOfSizesAndCountsHasTheLimitsOfTheCode(t *testing.T) {
 	var code, listed []string
-	for _, match := range regexp.MustCompile(`(?m)^\t\w+ += (\S+)`).FindAllStringSubmatch(read(t, "../internal/bounded/limits.go"), -1) {
+	for _, match := range regexp.MustCompile(`(?m)^\t\w+ += (\S+)`).FindAllStringSubmatch(read(t, "../internal/base/bounded/limits.go"), -1) {
 		code = append(code, match[1])
 	}
 	for _, row := range regexp.MustCompile(`(?m)^\|[^|]*\|([^|]*)`).FindAllStringSubmatch(section(t, "limits.md", "Sizes and counts"), -1) {

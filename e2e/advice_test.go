@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/refusal/ internal/controller/refusals/ internal/selection/ cni/
+//scenario:covers internal/diagnose/refusal/ internal/controller/refusals/ internal/ipam/selection/ cni/
 //scenario:takes 6m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cni/ internal/jobs/install/ internal/nodenet/ agent/internal/routing/ charts/
+//scenario:covers cni/ internal/install/ internal/network/nodenet/ agent/internal/routing/ charts/
 //scenario:takes 6m
 
 package e2e

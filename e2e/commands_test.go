@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/kubectl-holdfast/internal/command/ cmd/kubectl-holdfast/internal/reader/ internal/nodeinfo/
+//scenario:covers cmd/kubectl-holdfast/internal/command/ cmd/kubectl-holdfast/internal/reader/ internal/diagnose/nodeinfo/
 
 package e2e
 

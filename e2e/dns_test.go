@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/controller/dns/ charts/holdfast/templates/endpointslices.yaml
+//scenario:covers internal/feature/dns/ charts/holdfast/templates/endpointslices.yaml
 
 package e2e
 

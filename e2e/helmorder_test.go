@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/controller/placement/ internal/affinity/
+//scenario:covers internal/feature/placement/ internal/feature/placement/affinity/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers agent/internal/history/ internal/assignment/ cmd/kubectl-holdfast/ docs/history.md
+//scenario:covers agent/internal/history/ internal/ipam/assignment/ cmd/kubectl-holdfast/ docs/history.md
 
 package e2e
 

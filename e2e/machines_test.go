@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/identity/ internal/kube/ipamclaim/ internal/controller/pins/ internal/controller/ipamclaims/ cni/quiet/ e2e/kubevirt/
+//scenario:covers internal/kube/identity/ internal/kube/ipamclaim/ internal/controller/pins/ internal/feature/machines/ipamclaims/ cni/quiet/ e2e/kubevirt/
 //scenario:takes 15m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/controller/netpolicy/
+//scenario:covers internal/feature/netpolicy/
 
 package e2e
 

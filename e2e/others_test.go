@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cni/coordinator/ internal/nodenet/ internal/cniconf/ internal/controller/poolstatus/ agent/internal/endpoints/
+//scenario:covers cni/coordinator/ internal/network/nodenet/ internal/network/cniconf/ internal/controller/poolstatus/ agent/internal/endpoints/
 //scenario:takes 1m
 
 package e2e

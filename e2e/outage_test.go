@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/holdfast-multus/ internal/networkstatus/ internal/jobs/install/ charts/holdfast/templates/multus.yaml
+//scenario:covers cmd/holdfast-multus/ internal/network/networkstatus/ internal/install/ charts/holdfast/templates/multus.yaml
 //scenario:takes 3m
 
 package e2e
@@ -17,7 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 )
 
 func TestNoSandboxFailsWhileTheAPIServerStalls(t *testing.T) {

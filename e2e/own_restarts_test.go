@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers agent/journal/ internal/daemon/ internal/controller/election.go
+//scenario:covers agent/journal/ internal/kube/daemon/ internal/manager/election.go
 //scenario:takes 2m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/survey/ internal/holder/ internal/controller/pins/
+//scenario:covers internal/ipam/survey/ internal/ipam/holder/ internal/controller/pins/
 //scenario:takes 150s
 
 package e2e

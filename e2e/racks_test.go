@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/selection/ agent/node/
+//scenario:covers internal/ipam/selection/ agent/node/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/dranet/ e2e/dranet/
+//scenario:covers internal/feature/rails/dranet/ e2e/dranet/
 //scenario:takes 10m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/dranet/ e2e/dranet/ examples/rails.yaml
+//scenario:covers internal/feature/rails/dranet/ e2e/dranet/ examples/rails.yaml
 //scenario:takes 10m
 
 package e2e

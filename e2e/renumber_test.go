@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/renumber/ agent/node/renumber.go internal/identity/ internal/controller/gc/
+//scenario:covers internal/feature/renumber/ agent/node/renumber.go internal/kube/identity/ internal/controller/gc/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers charts/ internal/jobs/install/
+//scenario:covers charts/ internal/install/
 //scenario:takes 16m
 
 package e2e

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/e2e/rota"
-	"github.com/holdfast-ipam/holdfast/internal/lot"
+	"github.com/holdfast-ipam/holdfast/internal/testing/draw"
 )
 
 // selectScenarios sets -run to the scenarios that -short or SHARE ask for, unless -run is set.
@@ -42,7 +42,7 @@ func selectScenarios(ctx context.Context) error {
 }
 
 func selectShare(all []rota.Scenario, text string) ([]string, error) {
-	share, err := lot.ParseShare(text)
+	share, err := draw.ParseShare(text)
 	if err != nil {
 		return nil, fmt.Errorf("SHARE: %w", err)
 	}

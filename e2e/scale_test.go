@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/controller/gc/ internal/identity/
+//scenario:covers internal/controller/gc/ internal/kube/identity/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/affinity/ internal/controller/admission/ charts/holdfast/templates/webhook.yaml
+//scenario:covers internal/feature/placement/affinity/ internal/controller/admission/ charts/holdfast/templates/webhook.yaml
 
 package e2e
 

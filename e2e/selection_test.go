@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/selection/
+//scenario:covers internal/ipam/selection/
 
 package e2e
 

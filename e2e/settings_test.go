@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/daemon/ charts/
+//scenario:covers internal/kube/daemon/ charts/
 //scenario:takes 2m
 
 package e2e

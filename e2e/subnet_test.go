@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/application/ internal/subnetplan/ internal/controller/autopools/ internal/controller/subnets/ agent/node/autopool.go internal/selection/subnet.go
+//scenario:covers internal/feature/subnets/application/ internal/feature/subnets/subnetplan/ internal/feature/subnets/autopools/ internal/feature/subnets/ agent/node/autopool.go internal/ipam/selection/subnet.go
 
 package e2e
 
@@ -23,7 +23,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 )
 
 // subnet creates a SpiderSubnet, and returns its name in the cluster. At the end of the scenario, the subnet must

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/jobs/takeover/ internal/survey/
+//scenario:covers internal/feature/takeover/ internal/ipam/survey/
 //scenario:takes 5m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/kubectl-holdfast/internal/trial/ internal/probe/
+//scenario:covers cmd/kubectl-holdfast/internal/trial/ internal/diagnose/probe/
 //scenario:takes 6m
 
 package e2e

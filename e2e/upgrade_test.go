@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
+//scenario:covers charts/ crds/ internal/install/ internal/testing/compat/
 //scenario:takes 26m
 
 package e2e
@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // installRelease puts an earlier release in the place of this one. The records of addresses stay.

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/kubectl-holdfast/ internal/why/
+//scenario:covers cmd/kubectl-holdfast/ internal/diagnose/why/
 
 package e2e
 

@@ -37,7 +37,7 @@
 //
 // Three more actors are in other packages. The collector removes the pins that no identity needs
 // (internal/controller/gc). The fencer ends the leases of nodes that are gone (internal/controller/fence). The
-// surveyor pins the addresses that pods had before a pool's first use (internal/survey).
+// surveyor pins the addresses that pods had before a pool's first use (internal/ipam/survey).
 //
 // # Invariants
 //
@@ -131,7 +131,7 @@
 // Unknown means taken. An error, an empty list or an old state is never evidence that an address is free. An
 // address is given up only by the node's own journal, or after a quorum read that began after the question arose.
 // Nor is an address free because no block names it: no node claims in a pool before its survey
-// ([Pool].Unsurveyed). What a tenant can write never frees an address that a pod uses (internal/holder).
+// ([Pool].Unsurveyed). What a tenant can write never frees an address that a pod uses (internal/ipam/holder).
 //
 // The journal is written first when taking, and the cluster first when releasing. After a crash in between, the
 // node finds the address in its journal, and finishes or undoes the step. In this table, D is a write to disk and

@@ -63,7 +63,7 @@ check_darwin() {
 }
 
 # The releases whose Go API every later one keeps.
-RELEASES=internal/compat/releases.txt
+RELEASES=internal/testing/compat/releases.txt
 
 # Programs that import a package of any release compile with this tree, and each new name has a reason.
 # The trees of the releases get the libraries of this one, which are compiled already.
@@ -79,7 +79,7 @@ check_api() {
       status=1
     fi
   done
-  ((status)) || { go -C tools build -o "$BIN/api" ./api && "$BIN/api" internal/compat/added.txt . "$trees"/*; } || status=1
+  ((status)) || { go -C tools build -o "$BIN/api" ./api && "$BIN/api" internal/testing/compat/added.txt . "$trees"/*; } || status=1
   rm -rf "$trees"
   return $status
 }

@@ -1,6 +1,6 @@
 // Package apitest keeps the names that earlier releases exported for tests with a real API server.
 //
-// Deprecated: the code is in internal/kube/apitest.
+// Deprecated: the code is in internal/testing/apitest.
 package apitest
 
 import (
@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // Deprecated: these types are internal to Holdfast.

@@ -1,6 +1,6 @@
 // Package controller keeps the names that earlier releases exported for the controller.
 //
-// Deprecated: the code is in internal/controller.
+// Deprecated: the code is in internal/manager.
 package controller
 
 import (
@@ -9,25 +9,25 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 )
 
 // Deprecated: these types are internal to Holdfast.
 type (
-	Controller = controller.Controller
-	Options    = controller.Options
+	Controller = manager.Controller
+	Options    = manager.Options
 )
 
 // Deprecated: these constants are internal to Holdfast.
 const (
-	StartupTaint = controller.StartupTaint
+	StartupTaint = manager.StartupTaint
 )
 
 // Deprecated: New is internal to Holdfast.
-func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller { return controller.New(d, o, c) }
+func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller { return manager.New(d, o, c) }
 
 // Deprecated: Run is internal to Holdfast.
 func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *slog.Logger) error {
-	return controller.Run(ctx, rc, o, c, log)
+	return manager.Run(ctx, rc, o, c, log)
 }

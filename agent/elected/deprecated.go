@@ -15,18 +15,18 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/keep"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -57,7 +57,7 @@ type Config struct {
 // Duties are the controllers that the leader runs.
 //
 // Deprecated: they are internal to the controller.
-type Duties struct{ controller *controller.Controller }
+type Duties struct{ controller *manager.Controller }
 
 // New returns the controllers.
 func New(c Config) *Duties {
@@ -76,7 +76,7 @@ func New(c Config) *Duties {
 	settings.CiliumConfigMap = cmp.Or(c.CiliumConfigMap, settings.CiliumConfigMap)
 	settings.PluginNamespaces = c.PluginNamespaces
 	settings.ClusterNetwork, settings.SharedNamespaces = c.Selection.ClusterNetwork, c.Selection.SharedNamespaces
-	return &Duties{controller.New(d, controller.Options{InAgent: !c.Preferred}, settings)}
+	return &Duties{manager.New(d, manager.Options{InAgent: !c.Preferred}, settings)}
 }
 
 // Run takes part in the leader election until ctx ends, and runs the controllers while this agent is the

@@ -1,6 +1,6 @@
 // Package install keeps the names that earlier releases exported for the installer.
 //
-// Deprecated: the code is in internal/jobs/install.
+// Deprecated: the code is in internal/install.
 package install
 
 import (
@@ -8,7 +8,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 // Deprecated: these types are internal to Holdfast.

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go4.org/netipx"
 
-	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // The controller creates or enlarges an application's automatic pool while its pods are being scheduled. A CNI ADD

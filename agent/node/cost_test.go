@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // make counts runs this test. The watches of the agent allocate too, so the cheapest of several ADDs counts.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

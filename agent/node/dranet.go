@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

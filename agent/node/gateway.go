@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // nodeAddressLifetime is how long one reading of the node's addresses serves. A node may have one for each Service.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/history"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -18,14 +18,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/history"
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -15,11 +15,11 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
@@ -133,11 +133,11 @@ func (l *life) launch(t *testing.T, machine, name string) *corev1.Pod {
 // lead runs a controller until the test ends.
 func (s *realServer) lead(t *testing.T, a *Agent) {
 	t.Helper()
-	o := controller.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "leader", History: filepath.Join(t.TempDir(), "history")}}
+	o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "leader", History: filepath.Join(t.TempDir(), "history")}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := controller.Run(ctx, s.config, o, daemon.DefaultConfig(), a.Log); err != nil {
+		if err := manager.Run(ctx, s.config, o, daemon.DefaultConfig(), a.Log); err != nil {
 			t.Error(err)
 		}
 	})

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // keptNameTimeout is how long a pod without an owner waits to learn whether its name keeps addresses. It may be a

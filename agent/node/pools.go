@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
 
 // poolCache caches the SpiderIPPools and SpiderReservedIPs, and computes which

@@ -6,8 +6,8 @@ import (
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

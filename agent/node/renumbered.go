@@ -8,10 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/parts"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -53,7 +53,7 @@ func (a *Agent) findFormerPart(node *corev1.Node, e *lease.Entry) (number int, p
 	if !ok {
 		return 0, "", false
 	}
-	pool, ok := parts.Parse(stored)
+	pool, ok := pernode.Parse(stored)
 	if !ok {
 		return 0, "", false
 	}

@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

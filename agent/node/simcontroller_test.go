@@ -16,11 +16,11 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/internal/policytest"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/testing/policytest"
 )
 
 // Two controllers run as the program starts them, with their election, informers, queues and webhooks. They crash, are
@@ -67,20 +67,20 @@ func (h *sim) startController(c *simController) {
 	}
 	c.starts++
 	p := newSimProcess(h.simWorld, fmt.Sprint(c.name, c.starts))
-	ctx, stop := context.WithCancel(controller.WithWebhookServer(p.ctx, c.serveWebhook))
+	ctx, stop := context.WithCancel(manager.WithWebhookServer(p.ctx, c.serveWebhook))
 	p.isController, c.process, c.stop = true, p, stop
 	config := &rest.Config{
 		Host:          "http://memory.invalid",
 		Dial:          func(context.Context, string, string) (net.Conn, error) { near, _ := net.Pipe(); return near, nil },
 		WrapTransport: func(unused http.RoundTripper) http.RoundTripper { c.transport.Store(&unused); return p },
 	}
-	options := controller.Options{
+	options := manager.Options{
 		Options:        daemon.Options{Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name)},
 		EndpointSlices: true, ReplacePods: true, WebhookAddress: "memory",
 	}
 	h.logf("%s starts", p.name)
 	go func() {
-		if err := controller.Run(ctx, config, options, h.config, slog.New(simControllerLog{slog.DiscardHandler, p})); err != nil && ctx.Err() == nil {
+		if err := manager.Run(ctx, config, options, h.config, slog.New(simControllerLog{slog.DiscardHandler, p})); err != nil && ctx.Err() == nil {
 			h.complain("%s has ended: %v", p.name, err)
 		}
 		p.dead.Store(true)

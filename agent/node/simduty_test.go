@@ -10,9 +10,9 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -39,7 +39,7 @@ func (h *sim) dutyActions() []simAction {
 		}},
 		{name: "reserve", weight: 2, do: func() { h.applyManifest("spiderreservedips", "{metadata: {name: printer}, spec: {ips: [10.0.0.200]}}") }},
 		{name: "add node", weight: 3, do: func() {
-			h.applyManifest("nodes", "{metadata: {name: %s}, spec: {taints: [{key: %s, effect: NoSchedule}]}}", simNewNode, controller.StartupTaint)
+			h.applyManifest("nodes", "{metadata: {name: %s}, spec: {taints: [{key: %s, effect: NoSchedule}]}}", simNewNode, manager.StartupTaint)
 			h.applyManifest("pods", `{metadata: {namespace: kube-system, name: agent, labels: {app.kubernetes.io/name: holdfast, app.kubernetes.io/component: agent},
 				ownerReferences: [{apiVersion: apps/v1, kind: DaemonSet, name: holdfast, uid: set, controller: true}]},
 				spec: {nodeName: %s, hostNetwork: true}, status: {conditions: [{type: Ready, status: "True"}]}}`, simNewNode)

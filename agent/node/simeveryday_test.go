@@ -9,7 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // Administrators drain and remove nodes, roll changes out, edit pools, restore backups and upgrade. None of that is a fault, and

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
 
 // A watch that expires skips states, so the controller's last copy of an endpoint may lack an address.

@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 )
 
 // On each node, the lines "assigned" and "released" of an address have to alternate, and to name the pod

@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 )
 
 // Kubelets and runtimes make sandboxes, send ADD, DEL and GC, and report addresses.

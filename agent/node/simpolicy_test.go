@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/internal/policytest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/policytest"
 )
 
 // The chart's admission policies judge the writes of the agents, as the API server does. They have

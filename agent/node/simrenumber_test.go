@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

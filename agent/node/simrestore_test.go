@@ -16,12 +16,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/internal/policytest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/testing/policytest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -8,8 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
 
 // simWatcher is a cache that hears what the simulation tells it.

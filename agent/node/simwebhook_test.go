@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/policytest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/testing/policytest"
 )
 
 // The API server sends each write to the webhooks that the chart names for it, and a controller answers. A write that

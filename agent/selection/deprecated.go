@@ -1,6 +1,6 @@
 // Package selection keeps the names that earlier releases exported for the selection of pools.
 //
-// Deprecated: the code is in internal/selection.
+// Deprecated: the code is in internal/ipam/selection.
 package selection
 
 import (
@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // Deprecated: these types are internal to Holdfast.

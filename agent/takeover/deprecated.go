@@ -1,13 +1,13 @@
 // Package takeover keeps the names that earlier releases exported for the change from and to another IPAM.
 //
-// Deprecated: the code is in internal/jobs/takeover.
+// Deprecated: the code is in internal/feature/takeover.
 package takeover
 
 import (
 	"context"
 	"io"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
 
 // Deprecated: these types are internal to Holdfast.

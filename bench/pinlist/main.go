@@ -17,9 +17,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/bench/process"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -18,9 +18,9 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	nodeagent "github.com/holdfast-ipam/holdfast/agent/node"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // Carrier is the process of all agents, or the process of the controller. It starts and stops them on
@@ -188,7 +188,7 @@ func (c *Carrier) run(ctx context.Context, name string, a *carried, holdDown tim
 		NodeName: name, Namespace: systemNamespace, PodName: pod, History: filepath.Join(c.dir, name+".history"), Version: "scale",
 	}
 	if c.isController {
-		return controller.Run(ctx, api, controller.Options{Options: shared}, config, c.log)
+		return manager.Run(ctx, api, manager.Options{Options: shared}, config, c.log)
 	}
 	o := nodeagent.Options{Options: shared, Socket: agentSocket(c.dir, name), Journal: filepath.Join(c.dir, name+".db")}
 	group, ctx := errgroup.WithContext(ctx)

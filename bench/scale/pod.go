@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // pod is a pod bound to a node, and its sandbox.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni/coordinator"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
 
 // requested returns the files with the requests of ADDs on the node.

@@ -12,7 +12,7 @@ import (
 	"github.com/google/nftables/expr"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
 
 // namedWithin is how soon the container must report what makes its node lose packets. The agent needs up to

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/coordinator"
 	"github.com/holdfast-ipam/holdfast/cni/ifacer"
 	"github.com/holdfast-ipam/holdfast/cni/quiet"
-	"github.com/holdfast-ipam/holdfast/internal/built"
+	"github.com/holdfast-ipam/holdfast/internal/base/buildversion"
 )
 
 // version is set by the linker: -ldflags "-X main.version=v1.2.3". It is empty after `go install`.
@@ -67,7 +67,7 @@ func run(args []string) int {
 	role := filepath.Base(args[0])
 	calledAsPlugin := os.Getenv("CNI_COMMAND") != ""
 	if !calledAsPlugin && len(args) > 1 && args[1] == "--version" {
-		fmt.Println("holdfast-cni", built.Version(version))
+		fmt.Println("holdfast-cni", buildversion.Version(version))
 		return 0
 	}
 	if !calledAsPlugin && len(args) > 1 && args[1] == nodeNetworkCommand {
@@ -124,7 +124,7 @@ func coordinatorCNIFuncs(ctx context.Context) skel.CNIFuncs {
 // runCNICommand runs the handler for the CNI command in CNI_COMMAND, and returns the exit code. The network
 // configuration is read from stdin.
 func runCNICommand(role string, verbs skel.CNIFuncs) int {
-	about := fmt.Sprintf("CNI plugin %s of Holdfast %s", role, built.Version(version))
+	about := fmt.Sprintf("CNI plugin %s of Holdfast %s", role, buildversion.Version(version))
 	if err := skel.PluginMainFuncsWithError(verbs, cni.Versions(), about); err != nil {
 		return printError(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
 
 // The tests of this file give pods their eth0 as the common network plugins do. Nodes filter strictly by

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/cni/coordinator"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet/keeper"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet/keeper"
 )
 
 // nodeNetworkCommand is the subcommand that keeps the network of a node and its pods in the desired state. It

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
 
 func TestRoutesOfTheNodeOutliveTheirContainer(t *testing.T) {

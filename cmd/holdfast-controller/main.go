@@ -14,9 +14,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/agent/node"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 )
 
 // version is set when the program is linked. It is empty after `go install`.
@@ -28,7 +28,7 @@ func main() {
 	}
 	f := pflag.NewFlagSet("holdfast-controller", pflag.ContinueOnError)
 	f.SortFlags = false
-	var o controller.Options
+	var o manager.Options
 	f.StringVar(&o.WebhookAddress, "webhook-address", "", "`address` for the webhook that validates pools and networks; empty for none")
 	f.StringVar(&o.History, "history", "/var/lib/holdfast/controller.history", "`path` of a file that outlives the pod: the controller needs it to notice a restore of etcd")
 	f.StringVar(&o.UnderlayNetwork, "underlay-network", os.Getenv("HOLDFAST_UNDERLAY_NETWORK"),
@@ -37,7 +37,7 @@ func main() {
 	f.BoolVar(&o.ReplacePods, "replace-pods", os.Getenv("HOLDFAST_REPLACE_PODS") == "true", "delete pods that cannot start because their node affinity is out of date [$HOLDFAST_REPLACE_PODS]")
 	f.BoolVar(&o.ExplainRefusals, "explain-refusals", os.Getenv("HOLDFAST_EXPLAIN_REFUSALS") == "true", "give a short event to each pod that gets no network [$HOLDFAST_EXPLAIN_REFUSALS]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
-		return controller.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
+		return manager.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
 	}))
 }
 

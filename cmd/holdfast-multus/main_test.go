@@ -28,9 +28,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/cniconf"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/networkstatus"
+	"github.com/holdfast-ipam/holdfast/internal/network/cniconf"
+	"github.com/holdfast-ipam/holdfast/internal/network/networkstatus"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 var servers apitest.Servers

@@ -23,7 +23,7 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/networkstatus"
+	"github.com/holdfast-ipam/holdfast/internal/network/networkstatus"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 // exitUnauthorized is the exit code on which the chart's job fails without starting another pod.

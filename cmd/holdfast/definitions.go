@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
-	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 func installCRDsCommand() *cli.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 // editsCommand returns a command that the chart runs before or after Helm 4 applies its objects. The help

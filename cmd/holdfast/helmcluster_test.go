@@ -24,7 +24,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // helmCluster is an API server without Holdfast's CRDs, and with one node that runs the chart's jobs.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/built"
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/base/buildversion"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 // version is set when the program is linked. It is empty after `go install`.
@@ -49,7 +49,7 @@ func newApp() *cli.App {
 	return &cli.App{
 		Name:    "holdfast",
 		Usage:   "commands of the Holdfast IPAM for nodes, the chart and administrators",
-		Version: built.Version(version),
+		Version: buildversion.Version(version),
 		Commands: []*cli.Command{
 			{
 				Name: "install-cni", Usage: "install the CNI plugins and their configuration on this node",

@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 func multusConfigCommand() *cli.Command {

@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
 
 func spiderpoolTakeoverCommand() *cli.Command {

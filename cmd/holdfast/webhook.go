@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+	"github.com/holdfast-ipam/holdfast/internal/install"
 )
 
 func webhookCertificateCommand() *cli.Command {

@@ -14,7 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/command"
-	"github.com/holdfast-ipam/holdfast/internal/built"
+	"github.com/holdfast-ipam/holdfast/internal/base/buildversion"
 )
 
 // version is set when the program is linked. It is empty after `go install`.
@@ -23,7 +23,7 @@ var version string
 func main() {
 	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // The flag -v logs through the commands' context.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	code := command.Run(ctx, built.Version(version), os.Args[1:], genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr})
+	code := command.Run(ctx, buildversion.Version(version), os.Args[1:], genericiooptions.IOStreams{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr})
 	stop()
 	os.Exit(code)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/internal/linktest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/linktest"
 )
 
 // randomNetwork returns a configuration with some of the links, and the names of all links that it may change.

@@ -12,7 +12,7 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
 // Add implements ADD (CNI spec, section 2). It creates the network's missing

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
 )
 
 // Gather collects the records of every source. audit.Snapshot.Unseen lists the

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
 )
 
 const said = `

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
 )
 
 // GatherObjects collects only the records of the API server: pods,

@@ -43,7 +43,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // options are the command's flags.

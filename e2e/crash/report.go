@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 )
 
 const (

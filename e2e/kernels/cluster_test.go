@@ -24,10 +24,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
 
 // These Nodes have agents. An agent never enters its node's network, so it serves a namespace of each test.
@@ -86,7 +86,7 @@ func runInCluster(m *testing.M) error {
 		return daemon.Options{NodeName: name, Namespace: metav1.NamespaceSystem, PodName: name, Version: "test", History: filepath.Join(cluster.dir, name+".history")}
 	}
 	programs.Go(func() error {
-		return controller.Run(ctx, cluster.Config(), controller.Options{Options: options("controller")}, daemon.DefaultConfig(), log)
+		return manager.Run(ctx, cluster.Config(), manager.Options{Options: options("controller")}, daemon.DefaultConfig(), log)
 	})
 	nodes := []string{nodeA, nodeB, nodeProbing}
 	for _, name := range nodes {

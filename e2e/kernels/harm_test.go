@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/linktest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/linktest"
 )
 
 // mustStayAsItIs fails the test if action changes the node, or sets one of its NICs down for a moment.

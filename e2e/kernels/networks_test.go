@@ -10,7 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/internal/linktest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/linktest"
 )
 
 // uplink is what a network's VLAN is on.

@@ -22,9 +22,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/linktest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/linktest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
 
 // spec returns the spec of a SpiderMultusConfig with the keys of its type's section, and further keys beside it.

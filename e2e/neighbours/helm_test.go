@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // imageValues are the only values that differ from the chart's defaults.

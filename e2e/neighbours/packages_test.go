@@ -12,7 +12,7 @@ import (
 func TestOldestAPIServerEnforcesPoliciesAndSchemas(t *testing.T) {
 	s := &site{T: t, ctx: context.Background()}
 	programs := "HOLDFAST_KUBE_BIN=" + s.prepare("api-server", oldestKubernetes)
-	s.testPackages(programs, "./internal/policytest", "./crds", "./internal/kube/cluster")
+	s.testPackages(programs, "./internal/testing/policytest", "./crds", "./internal/kube/cluster")
 	s.testPackages(programs, "./internal/controller/clustercidr", "-run=TestServiceRange")
 }
 

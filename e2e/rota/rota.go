@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/lot"
+	"github.com/holdfast-ipam/holdfast/internal/testing/draw"
 )
 
 // Usual is the time that a scenario is expected to take on two cores.
@@ -34,7 +34,7 @@ type Scenario struct {
 // those that cover a changed file come first, and the commit decides between equals.
 func Short(all []Scenario, changed []string, commit string, extra time.Duration) (names []string) {
 	var touched, others []Scenario
-	for _, s := range lot.Shuffled(all, commit, func(s Scenario) string { return s.Name }) {
+	for _, s := range draw.Shuffled(all, commit, func(s Scenario) string { return s.Name }) {
 		switch {
 		case s.IsBasic:
 			names = append(names, s.Name)
@@ -60,7 +60,7 @@ func (s Scenario) isTouchedBy(changed []string) bool {
 }
 
 // Share divides the scenarios into shares of about the same stated time, and returns one.
-func Share(all []Scenario, share lot.Share) (names []string) {
+func Share(all []Scenario, share draw.Share) (names []string) {
 	filled := make([]time.Duration, share.Of)
 	for _, s := range slices.SortedStableFunc(slices.Values(all), func(x, y Scenario) int { return cmp.Compare(y.Takes, x.Takes) }) {
 		emptiest := slices.Index(filled, slices.Min(filled))

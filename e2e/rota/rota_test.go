@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/e2e/rota"
-	"github.com/holdfast-ipam/holdfast/internal/lot"
+	"github.com/holdfast-ipam/holdfast/internal/testing/draw"
 )
 
 func scenarios() []rota.Scenario {
@@ -54,7 +54,7 @@ func TestCommitDecidesWhichScenarioGetsItsTurn(t *testing.T) {
 }
 
 func TestSharesAreEven(t *testing.T) {
-	one, two := rota.Share(scenarios(), lot.Share{Number: 1, Of: 2}), rota.Share(scenarios(), lot.Share{Number: 2, Of: 2})
+	one, two := rota.Share(scenarios(), draw.Share{Number: 1, Of: 2}), rota.Share(scenarios(), draw.Share{Number: 2, Of: 2})
 	if got := fmt.Sprint(one, two); got != "[long] [a b basic c d]" {
 		t.Errorf("the shares have %s", got)
 	}

@@ -29,9 +29,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 const namespace = "default"
@@ -202,7 +202,7 @@ func (n *node) start(t *testing.T) {
 	ofAgent.HTTPAddress = n.http
 	programs.Go(func() error { return agentnode.Run(ctx, config, ofAgent, n.config, log) })
 	programs.Go(func() error {
-		return controller.Run(ctx, config, controller.Options{Options: n.options("controller")}, n.config, log)
+		return manager.Run(ctx, config, manager.Options{Options: n.options("controller")}, n.config, log)
 	})
 	n.stop = sync.OnceValue(func() error {
 		cancel()

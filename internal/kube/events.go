@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
 // NewEventRecorder returns a client-go event recorder that works until ctx ends. Recording never blocks: the

@@ -78,7 +78,7 @@ func racePackages(c change) []string {
 
 // affectsLinks reports whether a file is part of the plugins, of the rendering of networks, or of their tests in guests.
 func affectsLinks(file string) bool {
-	prefixes := []string{"cni/", "cmd/holdfast-cni/", "internal/controller/multus/", "internal/linktest/", "e2e/kernels/", "tools/guest", "tools/debian-kernel"}
+	prefixes := []string{"cni/", "cmd/holdfast-cni/", "internal/controller/multus/", "internal/testing/linktest/", "e2e/kernels/", "tools/guest", "tools/debian-kernel"}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
 }
 

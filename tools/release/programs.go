@@ -16,7 +16,7 @@ const (
 	multus     = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4"
 	plugins    = "github.com/containernetworking/plugins"
 	pins       = "kind/programs"
-	pluginList = "internal/jobs/install/reference-plugins.txt"
+	pluginList = "internal/install/reference-plugins.txt"
 )
 
 // referencePlugins returns the packages of the plugins that Holdfast's image has.

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 )
 
 // The file has one JSON object on each line. The first line says since when the history is complete, and each

@@ -26,7 +26,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

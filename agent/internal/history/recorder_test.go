@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )

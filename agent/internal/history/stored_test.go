@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/agent/journal"
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -11,11 +11,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
-	"github.com/holdfast-ipam/holdfast/internal/host"
+	"github.com/holdfast-ipam/holdfast/internal/base/host"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
 
 // reachabilityCheckPeriod is how often the agent checks why pods of other nodes may be unreachable. The agent also

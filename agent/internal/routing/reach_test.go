@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet/keeper"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet/keeper"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

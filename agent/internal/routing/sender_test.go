@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

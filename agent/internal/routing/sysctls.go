@@ -10,9 +10,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/host"
+	"github.com/holdfast-ipam/holdfast/internal/base/host"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 )
 
 // sysctlCheckPeriod is how often the agent reads the kernel settings that can make pods lose packets.

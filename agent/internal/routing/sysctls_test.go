@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"go4.org/netipx"
 
-	"github.com/holdfast-ipam/holdfast/internal/nodenet"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -3,7 +3,7 @@ Administrators edit the chart's pools, subnets, SpiderCoordinator and default ne
 changes a field only if its value in the chart has changed. Helm 4 applies the whole object on the
 server, and fails on an edited field. So each object records the chart's values in an annotation, and
 for Helm 4 a field whose value is unchanged is rendered as the cluster has it. The jobs of
-keep-edits.yaml do the remainder: package internal/edits explains it.
+keep-edits.yaml do the remainder: package internal/kube/helmedits explains it.
 */ -}}
 
 {{- /* "true" if Helm is of version 4 or later and can read the cluster. */ -}}

@@ -4,7 +4,7 @@ the values of an earlier release, which lack them, so the defaults of values.yam
 
 Spiderpool's charts before 1.0 have other names for two values. Subnets are off if the value of either name
 is false. An older name gives the number of spare addresses only while today's has its default.
-internal/jobs/takeover/settings.go reads the values by the same rules.
+internal/feature/takeover/settings.go reads the values by the same rules.
 */ -}}
 {{- define "holdfast.subnets" -}}
 {{- $values := .Values.ipam.spiderSubnet | default dict }}

@@ -432,7 +432,7 @@ any pod to a node or evict all pods, and with an owner it could have a Node dele
       message: the controller leaves the owners, the finalizers and the rest of the spec of a Node as they are.
 {{- /*
 The controller deletes a pod that cannot start because its node affinity is missing or out of date (package
-internal/controller/placement). RBAC cannot limit that right to some pods, so a policy does. The controller has no
+internal/feature/placement). RBAC cannot limit that right to some pods, so a policy does. The controller has no
 right to evict, because a policy does not see the pod of an eviction.
 */}}
 {{- if include "holdfast.replacesPods" . }}

@@ -16,7 +16,7 @@ failurePolicy is Ignore, and the timeout short, because
   defaults that the webhook would have set.
 
 The entry affinity.holdfast.dev gets the pods that name a pool, a network or a static address, and adds
-node affinity to them (package internal/affinity). A pod that it misses is scheduled without it, and
+node affinity to them (package internal/feature/placement/affinity). A pod that it misses is scheduled without it, and
 replaced if it cannot start.
 
 The webhook also gets the deletions of pools and subnets, and warns about what stays. It refuses

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // certificateCheckInterval is how often [RenewCertificatePeriodically] checks the certificate and the webhook

@@ -18,9 +18,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 func subnetsOn() application.Settings {

@@ -29,10 +29,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memtest"
 )
 
 // Where what a test puts into the cluster goes.

@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/keep"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )

@@ -3,8 +3,8 @@ package gc_test
 import (
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/keep"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 

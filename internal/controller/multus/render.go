@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
 // annotationCNIVersion and annotationNetworkName are set on a SpiderMultusConfig, and change the CNI

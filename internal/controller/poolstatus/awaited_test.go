@@ -11,11 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/testing/boundedtest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -13,9 +13,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/internal/parts"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -93,9 +93,9 @@ func setPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
 		Reason: "NumbersDiffer", Message: "each node has a part of its own",
 	}
-	if parsed, ok := parts.Parse(pool); ok {
+	if parsed, ok := pernode.Parse(pool); ok {
 		if shared := parsed.SharedNumbers(nodes); len(shared) > 0 {
-			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", parts.DescribeSharedNumbers(shared)
+			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", pernode.DescribeSharedNumbers(shared)
 		}
 	}
 	setCondition(pool, metav1.ConditionFalse, c)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 func TestSurveyNeedsAListingFromAfterThePoolsAddressesWereSeen(t *testing.T) {

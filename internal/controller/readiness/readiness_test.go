@@ -15,9 +15,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/memtest"
 )
 
 func TestMain(m *testing.M) {

@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 )
 
 // Term is what the duties share while a controller is the leader.

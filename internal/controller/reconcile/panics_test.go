@@ -13,9 +13,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 

@@ -5,7 +5,7 @@
 // The agent of the pod's node reads the IPAMClaim when the pod is bound, requests the addresses in its status
 // as static addresses, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's
 // pins keep these addresses from other pods. Before the virtual machine exists and after it is gone, the
-// controller pins them to the IPAMClaim instead ([PinHolder]; internal/controller/ipamclaims/ipamclaims.go).
+// controller pins them to the IPAMClaim instead ([PinHolder]; internal/feature/machines/ipamclaims/ipamclaims.go).
 package ipamclaim
 
 import (
@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
 // CRDName is the name of the CustomResourceDefinition. It comes from the project

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/internal/policytest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/policytest"
 )
 
 // day is how many renewals the Lease has in a day.

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 )
 
 // guardedInformer calls its decoder, indexers and handlers under the [panics.Guard] of the context in which it runs.

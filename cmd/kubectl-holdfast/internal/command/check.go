@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
 )
 
 // snapshotsToConfirmViolation is how many snapshots of the cluster `kubectl holdfast check` takes. A

@@ -30,9 +30,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 var servers apitest.Servers
@@ -277,7 +277,7 @@ func (n *node) start() {
 	}
 	programs.Go(func() error { return agentnode.Run(ctx, asAgent, ofAgent, config, log) })
 	programs.Go(func() error {
-		return controller.Run(ctx, asController, controller.Options{Options: n.options("holdfast-controller")}, config, log)
+		return manager.Run(ctx, asController, manager.Options{Options: n.options("holdfast-controller")}, config, log)
 	})
 	n.stop = sync.OnceFunc(func() {
 		cancel()

@@ -22,7 +22,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
 // startKubelet serves `kubectl exec` and `kubectl logs` for the pods of agents, as a kubelet does: the API server passes

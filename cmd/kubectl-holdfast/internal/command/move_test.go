@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // twoClusters has two API servers with an agent each. The pods of both are network namespaces on one bridge.

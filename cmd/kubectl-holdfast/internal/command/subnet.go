@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
 // showSubnet answers `kubectl holdfast show subnet/NAME`.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
 
 func (s *cliSession) newTakeoverCommand() *cobra.Command {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 const terminalWidth = 80

@@ -19,9 +19,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
-	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // situation is the start of a StatefulSet's pod, after its pool and the pod itself have changed.

@@ -3,8 +3,8 @@ package command
 import (
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // networkWithPool returns a pool and a macvlan network that have the same name.

@@ -11,9 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
-	"github.com/holdfast-ipam/holdfast/internal/affinity"
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
-	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
 // explanation is the result of `kubectl holdfast why`.

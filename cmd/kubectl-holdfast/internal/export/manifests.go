@@ -19,12 +19,12 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/edits"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/helmedits"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
 
 // Objects holds what was read from the cluster.
@@ -100,7 +100,7 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 
 // adviseRepeatingEdits returns the command that gives an object of the chart the edits which its values lack, or "".
 func adviseRepeatingEdits(u *unstructured.Unstructured) string {
-	spec := edits.SpecPatch(u)
+	spec := helmedits.SpecPatch(u)
 	if len(spec) == 0 {
 		return ""
 	}

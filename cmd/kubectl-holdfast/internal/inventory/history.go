@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 )
 
 // AddressHistory lists the pods that had an address, as far as the agents remember them.

@@ -14,10 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 // ExplainScheduling explains the node and the added affinity of a pod that has not started. The result is empty if

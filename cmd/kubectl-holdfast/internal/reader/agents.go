@@ -20,7 +20,7 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
 const (

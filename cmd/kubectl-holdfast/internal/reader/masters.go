@@ -7,10 +7,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
-	"github.com/holdfast-ipam/holdfast/internal/refusal"
-	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 // maxNodesAskedForLinks limits the nodes on which `why` looks for a network's master.

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 )
 
 // FindNetwork returns the definition of the network NAMESPACE/NAME. For a bare name, it takes the network in the

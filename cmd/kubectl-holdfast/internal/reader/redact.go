@@ -15,8 +15,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
-	"github.com/holdfast-ipam/holdfast/internal/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 )
 
 // redactor copies what is known to be safe for a public bug report: names, numbers, addresses, and the texts that Holdfast

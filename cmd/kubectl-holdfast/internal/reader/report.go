@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
 // SubnetRecords holds the records of subnets, and of the leased or pinned addresses in one of them.

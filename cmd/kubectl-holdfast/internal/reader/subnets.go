@@ -9,12 +9,12 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
-	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
-	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 )
 
 // listSubnets returns the SpiderSubnets by name. A cluster without the kind has none.

@@ -6,7 +6,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 )
 
 func TestWorkloadOfAFileIsYoungerThanEveryStoredOne(t *testing.T) {

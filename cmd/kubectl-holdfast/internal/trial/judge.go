@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-ipam/holdfast/internal/holder"
-	"github.com/holdfast-ipam/holdfast/internal/probe"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 )
 
 // slowFollowSeconds is the time after which a gateway counts as slow to follow an address.

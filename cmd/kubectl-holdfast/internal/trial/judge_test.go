@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
-	"github.com/holdfast-ipam/holdfast/internal/probe"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
 )
 
 // world says what happens to the packets between two ends. An end is a node's name, or "gateway".

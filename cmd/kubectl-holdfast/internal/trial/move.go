@@ -8,8 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/probe"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // followPatience is how long a gateway may take to answer an address that has moved.

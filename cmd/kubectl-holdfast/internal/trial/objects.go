@@ -24,10 +24,10 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/probe"
-	"github.com/holdfast-ipam/holdfast/internal/refusal"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 )
 
 // A kubelet gives an image that it has pulled with a Secret only to pods that have one. A policy for allowed registries

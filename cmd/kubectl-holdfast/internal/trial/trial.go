@@ -21,9 +21,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/nodeinfo"
-	"github.com/holdfast-ipam/holdfast/internal/probe"
 )
 
 const (

@@ -1,0 +1,71 @@
+package audit
+
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
+)
+
+// perNodePools iterates over the pools that have a part for each node.
+func (v *indexedSnapshot) perNodePools(yield func(pernode.Pool) bool) {
+	for _, p := range v.Pools {
+		if p.Object == nil {
+			continue
+		}
+		if pool, ok := pernode.Parse(p.Object); ok && !yield(pool) {
+			return
+		}
+	}
+}
+
+// nodeObjects returns the Nodes whose labels the snapshot has.
+func (v *indexedSnapshot) nodeObjects() (nodes []*corev1.Node) {
+	for _, n := range v.Nodes {
+		if n.Object != nil {
+			nodes = append(nodes, n.Object)
+		}
+	}
+	return nodes
+}
+
+func checkNodesHaveParts(v *indexedSnapshot, report reportViolationFunc) {
+	nodes := v.nodeObjects()
+	for pool := range v.perNodePools {
+		for _, node := range nodes {
+			if reason := pool.WhyMissing(node); reason != "" {
+				report("node %s has no part of pool %s: %s", node.Name, pool.Name, reason)
+			}
+		}
+	}
+}
+
+func checkOneNodePerPart(v *indexedSnapshot, report reportViolationFunc) {
+	nodes := v.nodeObjects()
+	for pool := range v.perNodePools {
+		for number, names := range pool.SharedNumbers(nodes) {
+			report("the nodes %s have number %d, and share a part of pool %s", strings.Join(names, ", "), number, pool.Name)
+		}
+	}
+}
+
+// checkPodsAreInTheirNodesParts finds nodes whose number has changed under their pods. It skips virtual
+// machines, which keep their addresses wherever they run.
+func checkPodsAreInTheirNodesParts(v *indexedSnapshot, report reportViolationFunc) {
+	for pool := range v.perNodePools {
+		for i := range v.Nodes {
+			node := &v.Nodes[i]
+			for e := range node.assignedJournalEntries {
+				if node.Object == nil || e.BelongsToVirtualMachine() || !v.pools[pool.Name].Range.Contains(e.Addr) {
+					continue
+				}
+				if former, ok := pool.FormerNumber(node.Object, e.Addr); ok {
+					report("%s/%s has %s of part %d of pool %s, and its node %s has number %s",
+						e.Namespace, e.Pod, e.Addr, former, pool.Name, node.Name, node.Object.Labels[v2beta1.LabelNodeNumber])
+				}
+			}
+		}
+	}
+}

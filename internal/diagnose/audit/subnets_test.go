@@ -1,0 +1,53 @@
+package audit
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+)
+
+func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
+	pool := &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: "auto", Labels: map[string]string{application.LabelName: "web"}},
+		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1"}},
+	}
+	s := Snapshot{
+		Subnets: &subnetview.Cluster{Pools: map[string]*v2beta1.SpiderIPPool{"auto": pool}},
+		Blocks:  []Block{{Leases: []Lease{{Addrs: []netip.Addr{netip.MustParseAddr("10.6.0.1"), netip.MustParseAddr("10.6.0.2")}}}}},
+	}
+	for name, prefix := range map[string]string{"inside": "10.6.0.1/16", "dropped": "10.6.0.2/16", "released": "10.6.0.3/16"} {
+		s.Endpoints = append(s.Endpoints, Endpoint{Namespace: "shop", Name: name, Addresses: []EndpointAddress{{"eth0", netip.MustParsePrefix(prefix), "auto"}}})
+	}
+	found := slices.DeleteFunc(FindViolations(s), func(v Violation) bool { return v.Rule != "a pod is in its automatic pool" })
+	if len(found) != 1 || found[0].Detail != "shop/dropped has 10.6.0.2, which is no longer in its automatic pool auto" {
+		t.Errorf("found %v", found)
+	}
+}
+
+// addSubnet makes the pool of a good snapshot an automatic pool of the subnet lan.
+func addSubnet(s *Snapshot) *subnetview.Cluster {
+	web := &application.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}}
+	pool := application.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
+	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "pool", "10.6.0.0/16", v2beta1.Ranges{"10.6.0.1-10.6.0.10"}
+	s.Subnets = &subnetview.Cluster{
+		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true}, Pools: map[string]*v2beta1.SpiderIPPool{"pool": pool},
+		Subnets: map[string]*v2beta1.SpiderSubnet{"lan": {Spec: v2beta1.SubnetSpec{Subnet: pool.Spec.Subnet, IPs: pool.Spec.IPs}}},
+	}
+	return s.Subnets
+}
+
+func TestKeptPoolWithoutItsApplicationIsNoViolation(t *testing.T) {
+	s := good()
+	v := addSubnet(s)
+	v.Listed = map[subnetview.Listing]bool{{Kind: application.KeyOfPool(v.Pools["pool"]).Application.GroupKind()}: true}
+	v.Pools["pool"].Labels[application.LabelUID], v.Pools["pool"].Labels[application.LabelReclaim] = "1", "false"
+	if found := FindViolations(*s); len(found) > 0 {
+		t.Errorf("found %v", found)
+	}
+}

@@ -1,0 +1,148 @@
+package why
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+)
+
+// ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
+// says why the interface got this address.
+type ExplainedAddress struct {
+	Address netip.Addr `json:"address"`
+	Pool    string     `json:"pool,omitempty"`
+	Because string     `json:"because"`
+	// Renumbering describes the pending request of `kubectl holdfast renumber` for the address, if there is one.
+	Renumbering string `json:"renumbering,omitempty"`
+}
+
+// String returns the text of the address for a table.
+func (a ExplainedAddress) String() string {
+	if a.Renumbering != "" {
+		return fmt.Sprintf("has %s (%s): %s", a.Address, a.Renumbering, a.Because)
+	}
+	return fmt.Sprintf("has %s: %s", a.Address, a.Because)
+}
+
+// MarkRenumberedAddresses sets the field Renumbering of the interfaces' current addresses.
+func (c *PoolChoiceInputs) MarkRenumberedAddresses(interfaces []InterfacePoolChoice) {
+	for _, choice := range interfaces {
+		for i := range choice.Has {
+			choice.Has[i].Renumbering = c.Renumbering[choice.Has[i].Address]
+		}
+	}
+}
+
+// AddCurrentAddress records an address that the interface has. If the address lets the pod start without a usable
+// pool, the field Error moves to NoNewAddress.
+func (a *InterfacePoolChoice) AddCurrentAddress(c CurrentAddress) {
+	a.Has = append(a.Has, ExplainedAddress{Address: c.Addr, Pool: c.Pool, Because: a.explainAddress(c.Addr, c.Pool, c.Kept != nil)})
+	if a.Error != "" && c.Kept != nil && a.resumesWith(c) {
+		a.Error, a.NoNewAddress = "", a.Error
+	}
+}
+
+func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
+	return slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address == addr })
+}
+
+// IsExhausted reports whether the pool's status says that no address is left for another pod. A pool that offers
+// no address at all lacks the condition, and an automatic pool grows for its next pod.
+func (p PoolsByName) IsExhausted(name string) bool {
+	pool, ok := p[name]
+	if !ok {
+		return false
+	}
+	isZero := func(count *int64) bool { return count != nil && *count == 0 }
+	hasNone := isZero(pool.Status.FreeIPCount) && isZero(pool.Status.HeldIPCount) && !application.IsAutomatic(pool)
+	return hasNone || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
+}
+
+func (p PoolsByName) offers(name string, addr netip.Addr) bool {
+	pool, ok := p[name]
+	return ok && pool.Spec.Has(addr)
+}
+
+// SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
+// address now. That happens if a static address that it requests is taken, or if all its pools of one IP
+// version are exhausted. The map holders describes who has each taken address. Record the interface's current
+// addresses first: they may be all that it needs.
+func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, holders map[netip.Addr]string) {
+	if !a.MayNeedAddresses() {
+		return
+	}
+	for _, addr := range a.Asks {
+		if holder, taken := holders[addr]; taken && a.needsAddress(selection.IPVersionOf(addr)) {
+			a.fail("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
+			return
+		}
+	}
+	staysExhausted := func(pool string) bool {
+		return pools.IsExhausted(pool) && !slices.ContainsFunc(a.freed, pools[pool].Spec.Has)
+	}
+	for _, version := range []int64{4, 6} {
+		if a.needsAddress(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
+			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
+			return
+		}
+	}
+}
+
+// MayNeedAddresses reports whether an interface without an error may still have to get an address.
+func (a *InterfacePoolChoice) MayNeedAddresses() bool {
+	isStarting := a.input != nil && cluster.AwaitsAddress(a.input.Pod)
+	hasAll := len(a.Has) > 0 && !isStarting
+	return a.Error == "" && !hasAll
+}
+
+// fail sets the error of an interface. The addresses that its pod has so far do not help it.
+func (a *InterfacePoolChoice) fail(format string, args ...any) {
+	a.Error, a.NoNewAddress, a.Has = fmt.Sprintf(format, args...), "", nil
+}
+
+// usablePools returns the names of the interface's usable pools of one IP version.
+func (a *InterfacePoolChoice) usablePools(pools PoolsByName, ipVersion int64) []string {
+	return a.UsablePoolsIfAllExhausted(pools, ipVersion, func(string) bool { return true })
+}
+
+// UsablePoolsIfAllExhausted returns the names of the pools in which the pod waits for a free address. These
+// are the interface's usable pools of one IP version. The result is nil if any of them has an address left,
+// because the pod then need not wait.
+func (a *InterfacePoolChoice) UsablePoolsIfAllExhausted(pools PoolsByName, ipVersion int64, exhausted func(pool string) bool) (names []string) {
+	for _, p := range a.Pools {
+		if p.Refused != "" || pools[p.Name].Spec.Family() != ipVersion {
+			continue
+		}
+		if !exhausted(p.Name) {
+			return nil
+		}
+		names = append(names, p.Name)
+	}
+	return names
+}
+
+func (a *InterfacePoolChoice) explainAddress(addr netip.Addr, pool string, outlivesPod bool) string {
+	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p CandidatePool) bool { return p.Refused != "" })
+	place := slices.IndexFunc(usable, func(p CandidatePool) bool { return p.Name == pool })
+	switch {
+	case strings.HasSuffix(a.From, "asks for "+addr.String()):
+		return "it is the static address that the pod asks for"
+	case place < 0 && outlivesPod:
+		return "the pod keeps the address that its name had before, although this pool is not among those that it names now"
+	case place < 0:
+		return "the pod got it before its pools or their rules changed: a new pod gets another one"
+	case outlivesPod:
+		return "the pod keeps the address that its name got first"
+	case place > 0:
+		return "the pools before this one had no address left when the pod started"
+	}
+	return "this pool is the first that the pod may use"
+}

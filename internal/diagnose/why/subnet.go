@@ -1,0 +1,113 @@
+package why
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+)
+
+// AutomaticPool describes the pool that a pod's application has, or lacks, for one IP version of an interface.
+type AutomaticPool struct {
+	Subnet      string `json:"subnet"`
+	Application string `json:"application"`
+	IPVersion   int64  `json:"ipVersion"`
+	// Name and Ranges are empty if the pool does not exist.
+	Name   string   `json:"name,omitempty"`
+	Ranges []string `json:"ranges,omitempty"`
+	// Shortage says why the pool is missing or too small. It is empty if no reason is known.
+	Shortage string `json:"shortage,omitempty"`
+}
+
+// poolsOfPod holds all pools, and the candidates for the automatic pools of one pod. It implements
+// [selection.ApplicationIndex], so that the pools are searched once for a pod, and not once for each node.
+type poolsOfPod struct {
+	PoolsByName
+	automatic []*v2beta1.SpiderIPPool
+}
+
+// OfApplication returns the automatic pools of the pod's application, which is the only one that selection asks for.
+func (p *poolsOfPod) OfApplication(application.ID) []*v2beta1.SpiderIPPool {
+	return slices.Clone(p.automatic)
+}
+
+func (c *PoolChoiceInputs) poolsForPod(pod *corev1.Pod) selection.Pools {
+	if application.SubnetAnnotationKey(pod.Annotations) == "" {
+		return c.Pools
+	}
+	pools := &poolsOfPod{PoolsByName: c.Pools}
+	for _, pool := range c.Pools {
+		if application.ServesPod(pool, pod) {
+			pools.automatic = append(pools.automatic, pool)
+		}
+	}
+	return pools
+}
+
+// DescribeAutomaticPool describes the automatic pool with a key. pool is nil if it does not exist.
+func (c *PoolChoiceInputs) DescribeAutomaticPool(key application.PoolKey, pool *v2beta1.SpiderIPPool) AutomaticPool {
+	p := AutomaticPool{Subnet: key.Subnet, Application: key.Application.String(), IPVersion: key.IPVersion}
+	if pool != nil {
+		p.Name, p.Ranges = pool.Name, pool.Spec.IPs
+	}
+	if c.Subnets != nil {
+		p.Shortage = c.Subnets.ExplainShortage(key)
+	}
+	return p
+}
+
+// AdviceIfFull tells a user how the pool can get more addresses.
+func (p AutomaticPool) AdviceIfFull() string {
+	return cmp.Or(p.Shortage, fmt.Sprintf("ask for more in annotation %s of the pod template of %s", application.SizeAnnotation, p.Application))
+}
+
+// addAutomaticPools describes the automatic pools of an interface. err is the error of the selection of pools. If
+// the reason for that error lies in the subnet or the workload, that reason becomes the interface's error.
+func (c *PoolChoiceInputs) addAutomaticPools(a *InterfacePoolChoice, pod *corev1.Pod, err error) {
+	add := func(key application.PoolKey, pool *v2beta1.SpiderIPPool, blocksPod bool) {
+		p := c.DescribeAutomaticPool(key, pool)
+		if a.Automatic = append(a.Automatic, p); blocksPod && p.Shortage != "" {
+			a.Error = fmt.Sprintf("%s gets no IPv%d address: %s", key.Application, key.IPVersion, p.Shortage)
+		}
+	}
+	if awaited, ok := errors.AsType[*selection.AwaitedPoolError](err); ok {
+		key := awaited.PoolKey
+		if c.Subnets != nil {
+			key.Application = c.Subnets.ApplicationOfPod(pod, key.Use)
+		}
+		add(key, nil, true)
+	}
+	for _, candidate := range a.Pools {
+		pool := c.Pools[candidate.Name]
+		if pool != nil && application.ServesPod(pool, pod) {
+			add(application.KeyOfPool(pool), pool, candidate.Refused != "" && err != nil)
+		}
+	}
+}
+
+// adviceForFullPools tells a user how the interface can get more addresses of an IP version.
+func (a *InterfacePoolChoice) adviceForFullPools(ipVersion int64) string {
+	for _, p := range a.Automatic {
+		if p.IPVersion == ipVersion {
+			return p.AdviceIfFull()
+		}
+	}
+	return "add addresses to spec.ips of one"
+}
+
+// needsNoPool reports whether a pod stands for an application that runs no pods, and therefore has no automatic pool.
+func (c *PoolChoiceInputs) needsNoPool(row *plannedInterface, pod *corev1.Pod) bool {
+	lacksPool := len(row.Automatic) > 0 && row.Automatic[0].Name == "" && row.Automatic[0].Shortage == ""
+	return lacksPool && c.Subnets != nil && slices.ContainsFunc(application.CandidatesOfPod(pod), c.Subnets.NeedsNoAddress)
+}
+
+// CountCandidateNodes returns the number of nodes on which a pod may run, which is the size of a DaemonSet.
+func (c *PoolChoiceInputs) CountCandidateNodes(pod *corev1.Pod) int64 {
+	return int64(len(c.candidateNodes(pod)))
+}

@@ -1,0 +1,321 @@
+// Package why explains which pools a pod may get its addresses from, in which order, and why other pools are
+// refused. It uses package selection, as an agent does, and is a pure function of API objects.
+package why
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	schedulinghelper "k8s.io/component-helpers/scheduling/corev1"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+	"k8s.io/klog/v2"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// PoolChoiceInputs holds the objects, other than the pod itself, that decide which pools a pod may use.
+type PoolChoiceInputs struct {
+	Settings AgentSettings
+	// Keeping says which pods get the addresses of their predecessors.
+	Keeping identity.AddressKeepingRules
+	Pools   PoolsByName
+	// Nodes are all nodes on which a pod may run.
+	Nodes []corev1.Node
+	// Namespaces holds the metadata of namespaces by name.
+	Namespaces map[string]*metav1.PartialObjectMetadata
+	// Networks holds the networks by "namespace/name". The key "" is the nodes' default CNI configuration.
+	Networks map[string]NetworkIPAMSettings
+	// NetworkConfigs holds the CNI configuration of each NetworkAttachmentDefinition in Networks.
+	NetworkConfigs map[string]string
+	// Renumbering says, for each address with a pending request of `kubectl holdfast renumber`, what will happen.
+	Renumbering map[netip.Addr]string
+	// Free holds, by pool name, the number of addresses that any node can lease.
+	Free map[string]int64
+	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.
+	Resources map[*corev1.Pod]PodNICsAndIPAMClaims
+	// Reservation returns the name of a SpiderReservedIP that has an address. It may be nil.
+	Reservation func(netip.Addr) (name string, ok bool)
+	// Subnets explains why an automatic pool is missing or small. If it is nil, the agent's message is the answer.
+	Subnets *subnetview.Cluster
+}
+
+// PodNICsAndIPAMClaims holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
+type PodNICsAndIPAMClaims struct {
+	NICs       []dranet.NIC
+	IPAMClaims map[string]selection.IPAMClaim
+}
+
+// InterfacePoolChoice explains which pools one interface of a pod may use. The explanation applies to the
+// nodes in the field Nodes.
+type InterfacePoolChoice struct {
+	Namespace string `json:"namespace"`
+	Pod       string `json:"pod"`
+	Name      string `json:"interface"`
+	Network   string `json:"network,omitempty"`
+	// Nodes lists the nodes to which this explanation applies. It is empty if it applies to all nodes.
+	Nodes []string `json:"nodes,omitempty"`
+	// From says which annotation or setting names the pools.
+	From string `json:"from,omitempty"`
+	// Pools lists the candidate pools. The usable pools come first, in the order in which they are tried.
+	Pools []CandidatePool `json:"pools,omitempty"`
+	// Automatic describes the automatic pools of the pod's application, including a missing one.
+	Automatic []AutomaticPool `json:"automatic,omitempty"`
+	// Error says why the interface gets no address.
+	Error string `json:"error,omitempty"`
+	// NoNewAddress says why the interface can start only with the addresses that are kept for it.
+	NoNewAddress string `json:"noNewAddress,omitempty"`
+	// Foreign is set if another IPAM serves the interface.
+	Foreign bool `json:"foreign,omitempty"`
+	// Asks are the static addresses that the pod names for the interface.
+	Asks []netip.Addr `json:"asks,omitempty"`
+	// Has lists the addresses that the interface has now, or that are kept for it.
+	Has []ExplainedAddress `json:"has,omitempty"`
+	// Loses lists the addresses that are kept for the interface, and that its pod will not get.
+	Loses []ExplainedAddress `json:"loses,omitempty"`
+
+	// input is what an agent would decide from. It is nil if no agent would be asked.
+	input    *selection.Input
+	selected selection.SelectedPools
+	keeping  identity.AddressKeepingRules
+	// candidates are the nodes to which the explanation applies, and masters are the links that the network needs there.
+	candidates []*corev1.Node
+	masters    []string
+	// freed lists the kept addresses that are released before the pod starts.
+	freed []netip.Addr
+}
+
+// CandidatePool is a candidate pool for an interface.
+type CandidatePool struct {
+	Name string `json:"name"`
+	// Free is the number of addresses that any node can lease.
+	Free int64 `json:"free"`
+	// Refused says why the interface may not use the pool. It is empty for a usable pool.
+	Refused string `json:"refused,omitempty"`
+}
+
+// PoolsByName implements [selection.Pools] with a map from name to pool.
+type PoolsByName map[string]*v2beta1.SpiderIPPool
+
+// Get returns a pool by name.
+func (p PoolsByName) Get(name string) (*v2beta1.SpiderIPPool, bool) {
+	pool, ok := p[name]
+	return pool, ok
+}
+
+// List returns all pools.
+func (p PoolsByName) List() []*v2beta1.SpiderIPPool {
+	all := make([]*v2beta1.SpiderIPPool, 0, len(p))
+	for _, pool := range p {
+		all = append(all, pool)
+	}
+	return all
+}
+
+// Default returns the pools that have spec.default set.
+func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
+	return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
+}
+
+// ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
+// times if the result differs between the nodes on which the pod may run.
+func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
+	choices, err := c.PoolChoices(selection.DecodePod(pod, c.Keeping))
+	if err != nil {
+		return nil, err
+	}
+	return slices.Collect(choices), nil
+}
+
+// PoolChoices is [PoolChoiceInputs.ExplainPoolChoices] for a decoded pod. It explains each interface only when the
+// caller asks for it.
+func (c *PoolChoiceInputs) PoolChoices(decoded *selection.Pod) (iter.Seq[InterfacePoolChoice], error) {
+	pod := decoded.Object
+	if pod.Spec.HostNetwork {
+		return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
+	}
+	names, err := decoded.Interfaces()
+	if err != nil {
+		return nil, err
+	}
+	for _, nic := range c.Resources[pod].NICs {
+		if nic.Profile != "" {
+			names = append(names, nic.Interface)
+		}
+	}
+	nodes, pools := c.candidateNodes(pod), c.poolsForPod(pod)
+	return func(yield func(InterfacePoolChoice) bool) {
+		for _, name := range names {
+			for _, answer := range c.explainInterface(decoded, name, nodes, pools) {
+				if !yield(answer) {
+					return
+				}
+			}
+		}
+	}, nil
+}
+
+// explainInterface returns one explanation for each group of nodes with the same result.
+func (c *PoolChoiceInputs) explainInterface(pod *selection.Pod, name string, nodes []corev1.Node, pools selection.Pools) (answers []InterfacePoolChoice) {
+	for i := range nodes {
+		answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i], pools)
+		same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
+		if same < 0 {
+			answers = append(answers, answer)
+			same = len(answers) - 1
+		}
+		answers[same].Nodes = append(answers[same].Nodes, nodes[i].Name)
+		answers[same].candidates = append(answers[same].candidates, &nodes[i])
+	}
+	if len(answers) == 1 {
+		answers[0].Nodes = nil
+	}
+	return answers
+}
+
+// candidateNodes returns the pod's node. For an unscheduled pod, it returns the nodes that the pod's node
+// selector, affinity and tolerations allow.
+func (c *PoolChoiceInputs) candidateNodes(pod *corev1.Pod) []corev1.Node {
+	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool {
+		if pod.Spec.NodeName != "" {
+			return n.Name != pod.Spec.NodeName
+		}
+		allowed, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(&n)
+		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, isBlockingAdminTaint, true)
+		return err != nil || !allowed || repelled
+	})
+	if len(nodes) == 0 { // The nodes could not be read, or no node fits yet.
+		return []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}}
+	}
+	return nodes
+}
+
+// isBlockingAdminTaint reports whether a taint blocks scheduling and was set by an administrator. Kubernetes' own
+// taints do not count, because they change with the state of the node.
+func isBlockingAdminTaint(t *corev1.Taint) bool {
+	return t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/")
+}
+
+func sameExplanation(x, y *InterfacePoolChoice) bool {
+	return x.Error == y.Error && x.From == y.From && slices.Equal(x.Pools, y.Pools)
+}
+
+// explainPoolChoiceOnNode explains the choice of pools for an interface, if the pod runs on the node.
+func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
+	pod := decoded.Object
+	in := selection.Input{
+		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
+		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
+		ClusterNetwork: c.Settings.ClusterNetwork, RoutedNetwork: c.Settings.RoutedNetwork, InstallNamespace: c.Settings.InstallNamespace,
+		IPAMClaim: c.Resources[pod].IPAMClaims[ifname], SwitchesPools: c.Settings.PoolChange == "switch", Reservation: c.Reservation,
+	}
+	if in.Namespace == nil {
+		in.Namespace = &metav1.PartialObjectMetadata{}
+	}
+	network := c.Networks[MultusNetworkOfInterface(decoded, ifname, c.Settings.ClusterNetwork)]
+	for _, nic := range c.Resources[pod].NICs {
+		if nic.Interface == ifname {
+			in.Profile, network = dranet.PoolNamesInProfile(nic.Profile), NetworkIPAMSettings{Name: dranet.Driver}
+		}
+	}
+	network.ApplyTo(&in)
+	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name, masters: network.Masters}
+	if network.Missing {
+		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
+		return answer
+	}
+	if network.IPAM != "" && network.IPAM != holdfastIPAMType {
+		answer.Foreign = true
+		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(network.Name, "of the nodes"), network.IPAM)
+		return answer
+	}
+	if answer.Error = network.Invalid; answer.Error != "" {
+		return answer
+	}
+	err := in.CheckNetwork(c.Settings.SharedNamespaces)
+	if err == nil {
+		var selected selection.SelectedPools
+		if selected, err = selection.SelectByVersion(in); len(selected.Unserved) > 0 {
+			err = selected.Unserved[0].Err
+		}
+		answer.From, answer.input, answer.selected, answer.keeping = selected.From, &in, selected, c.Keeping
+		for _, choice := range selected.Chosen {
+			if selected.IsUnserved(selection.IPVersionOf(choice.Addr)) {
+				continue // The error says why the pod cannot have it.
+			}
+			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
+			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.
+				answer.Asks = append(answer.Asks, choice.Addr)
+			}
+		}
+		for _, pool := range slices.Concat(selected.IPv4, selected.IPv6) {
+			answer.Pools = append(answer.Pools, CandidatePool{Name: pool.Name, Free: c.Free[pool.Name]})
+		}
+		c.addRefusedPools(&answer, selected.Refused)
+	}
+	if errors.Is(err, selection.ErrNoPoolNamed) && c.isUnknownNetworkBesideOthers(decoded, ifname) {
+		answer.Foreign, answer.Error = true, "it is in the cluster's default network, and names no pool"
+		return answer
+	}
+	c.recordPoolSelectionError(&answer, err)
+	c.addAutomaticPools(&answer, pod, err)
+	return answer
+}
+
+// isUnknownNetworkBesideOthers reports whether an interface is the first of several, and in a default network
+// whose CNI configuration is unknown. Such a pod usually wants pools only for its other interfaces.
+func (c *PoolChoiceInputs) isUnknownNetworkBesideOthers(pod *selection.Pod, ifname string) bool {
+	if _, isKnown := c.Networks[""]; isKnown || MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork) != "" {
+		return false
+	}
+	names, err := pod.Interfaces()
+	return err == nil && len(names)+len(c.Resources[pod.Object].NICs) > 1 && ifname == names[0]
+}
+
+// MultusNetworkOfInterface returns the "namespace/name" of an interface's Multus network, or "" if the
+// interface uses the nodes' default CNI configuration.
+func MultusNetworkOfInterface(pod *selection.Pod, ifname, clusterNetwork string) string {
+	in := selection.Input{Pod: pod.Object, Decoded: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
+	network, err := in.Network()
+	if err != nil {
+		return ""
+	}
+	return network
+}
+
+func (c *PoolChoiceInputs) addRefusedPools(a *InterfacePoolChoice, refused []selection.PoolRefusal) {
+	for _, r := range refused {
+		a.Pools = append(a.Pools, CandidatePool{Name: r.Pool, Free: c.Free[r.Pool], Refused: r.Reason})
+	}
+}
+
+// recordPoolSelectionError records in the interface's explanation the error with which an agent would refuse
+// the pod. It does nothing if err is nil.
+func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err error) {
+	if err == nil {
+		return
+	}
+	a.Error = err.Error()
+	if refused, ok := errors.AsType[*selection.NoUsablePoolError](err); ok {
+		c.addRefusedPools(a, refused.Refused)
+		version := ""
+		if a.selected.AsksFor(4) && a.selected.AsksFor(6) {
+			version = fmt.Sprintf("IPv%d ", refused.Version)
+		}
+		a.From, a.Error = refused.From, "no "+version+"pool that is named can be used: correct that, or name another pool"
+		if wrong, ok := errors.AsType[*selection.WrongNodeError](err); ok {
+			a.Error += ". " + wrong.Advice
+		}
+	}
+	a.Error = strings.TrimPrefix(a.Error, "wrong input: ")
+}

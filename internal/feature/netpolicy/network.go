@@ -1,0 +1,158 @@
+package netpolicy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+)
+
+// networkKind says whether the traffic of a network bypasses the node.
+type networkKind int
+
+const (
+	// kindUnknown is a network whose definition is missing, or whose configuration is in a file on the nodes.
+	kindUnknown networkKind = iota
+	// kindRouted is a network of any plugin but the underlay plugins, such as ptp or calico.
+	kindRouted
+	// kindGatewayBridge is a bridge that has the node as its gateway, as flannel and kube-router set it up.
+	kindGatewayBridge
+	kindUnderlay
+)
+
+// bypassesPolicies reports whether NetworkPolicies miss an interface in a network of this kind. In case of
+// doubt, eth0 counts as the cluster's own network, and any other interface as an underlay.
+func (k networkKind) bypassesPolicies(ifname string) bool {
+	if ifname == cluster.FirstInterface {
+		return k == kindUnderlay
+	}
+	return k != kindRouted
+}
+
+// network holds the facts about a NetworkAttachmentDefinition that matter for the warnings.
+type network struct {
+	kind networkKind
+	// usesHoldfastIPAM is set if the network's pods get their addresses, and so their endpoints, from Holdfast.
+	usesHoldfastIPAM bool
+}
+
+// pluginConfig holds the keys of a CNI plugin's configuration that decide the kind of its network.
+type pluginConfig struct {
+	Type                        string
+	IsGateway, IsDefaultGateway bool
+	IPAM                        struct{ Type string }
+}
+
+// parseNetwork classifies a CNI configuration or configuration list by its main plugin, which need not be the
+// first of the list.
+func parseNetwork(config string) network {
+	var list struct {
+		pluginConfig
+		Plugins []pluginConfig
+	}
+	if bounded.JSON(config, &list) != nil {
+		return network{kind: kindUnknown}
+	}
+	underlayPlugins := []string{"macvlan", "ipvlan", "vlan", "sriov", "ib-sriov", "ipoib", "ovs", "bridge", "cnv-bridge", "host-device", "macvtap", "bond"}
+	for _, plugin := range append(list.Plugins, list.pluginConfig) {
+		if !slices.Contains(underlayPlugins, plugin.Type) {
+			continue
+		}
+		n := network{kind: kindUnderlay, usesHoldfastIPAM: plugin.IPAM.Type == "spiderpool"}
+		if plugin.IsGateway || plugin.IsDefaultGateway {
+			n.kind = kindGatewayBridge
+		}
+		return n
+	}
+	return network{kind: kindRouted}
+}
+
+// fetchKind reads a NetworkAttachmentDefinition by namespace/name. Its kind is unknown if there is none, if a
+// pod's annotation has given an impossible name, or if the chart was installed without the rights for Multus'
+// objects.
+func fetchKind(ctx context.Context, client *kube.Clients, key string) (networkKind, error) {
+	namespace, name, _ := strings.Cut(key, "/")
+	if len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return kindUnknown, nil
+	}
+	stored, err := client.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return kindUnknown, nil
+	}
+	if err != nil {
+		return kindUnknown, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", key, err)
+	}
+	return parseNetwork(stored.Spec.Config).kind, nil
+}
+
+// Settings are the settings of the cluster that decide which pods have an underlay interface.
+type Settings struct {
+	// ClusterNetwork is the NetworkAttachmentDefinition (namespace/name) for eth0 of pods that name none.
+	ClusterNetwork string
+	// UnderlayNetwork is the name of the nodes' default CNI configuration if that is an underlay, and
+	// otherwise empty. ClusterNetwork takes precedence.
+	UnderlayNetwork string
+	// SomePodsLackEndpoints is set if only the pods that keep their addresses have a SpiderEndpoint.
+	SomePodsLackEndpoints bool
+}
+
+// defaultNetwork returns the network for eth0 of pods that name none, or an empty string if it is unknown.
+func (s Settings) defaultNetwork() string { return cmp.Or(s.ClusterNetwork, s.UnderlayNetwork) }
+
+// classifier finds the kinds of networks, and reads each definition once. It serves one reconciliation or
+// one admission request.
+type classifier struct {
+	Settings
+	kube *kube.Clients
+	// cached returns the kind of a cached network. It is nil while there is no filled cache.
+	cached func(key string) networkKind
+	// fetched holds the kinds that were read instead. Networks beyond [bounded.NetworkReads] are unknown.
+	fetched map[string]networkKind
+}
+
+// classify returns the kind of the network with this name.
+func (c *classifier) classify(ctx context.Context, name string) (networkKind, error) {
+	if name == "" {
+		return kindUnknown, nil
+	}
+	if name == c.UnderlayNetwork {
+		return kindUnderlay, nil
+	}
+	if c.cached != nil {
+		return c.cached(name), nil
+	}
+	if kind, ok := c.fetched[name]; ok || len(c.fetched) == bounded.NetworkReads {
+		return kind, nil
+	}
+	kind, err := fetchKind(ctx, c.kube, name)
+	if c.fetched == nil {
+		c.fetched = map[string]networkKind{}
+	}
+	c.fetched[name] = kind
+	return kind, err
+}
+
+// listUnderlayInterfaces returns the interfaces of a pod that NetworkPolicies miss.
+func (c *classifier) listUnderlayInterfaces(ctx context.Context, p *pod) ([]attachment, error) {
+	var underlay []attachment
+	for _, a := range p.attachments {
+		a.network = cmp.Or(a.network, c.defaultNetwork())
+		kind, err := c.classify(ctx, a.network)
+		if err != nil {
+			return nil, err
+		}
+		if kind.bypassesPolicies(a.ifname) {
+			underlay = append(underlay, a)
+		}
+	}
+	return underlay, nil
+}

@@ -1,0 +1,253 @@
+package netpolicy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// indexByNamespace indexes policies and endpoints by their namespace. The cache of endpoints is shared, so the
+// name must differ from the indexes of other reconcilers.
+const indexByNamespace = "netpolicy-namespace"
+
+// timing holds the reconciler's delays.
+type timing struct {
+	// settle is how long the changes in a namespace are collected before it is reconciled.
+	settle time.Duration
+	// podListUpdate is the least time between two writes of an event that differ only in the pods.
+	podListUpdate time.Duration
+	// refresh is how often an unchanged event is written again. By default, events expire after an hour.
+	refresh time.Duration
+}
+
+// reconciler keeps the events of the NetworkPolicies current, namespace by namespace.
+type reconciler struct {
+	kube     *kube.Clients
+	settings Settings
+	timing   timing
+	caches   *reconcile.Caches
+	// policies holds only the pod selector and the acknowledgement of each policy.
+	policies  watch.Informer[*networkPolicy]
+	networkOf func(*reconcile.Network) network
+	queue     reconcile.Queue[string]
+	informers sync.WaitGroup
+	// watched holds the namespaces whose pods are watched. Only the queue's single worker uses it.
+	watched map[string]*watchedNamespace
+}
+
+// watchedNamespace is a namespace that has a policy, and may have a pod with an underlay interface.
+type watchedNamespace struct {
+	source   podSource
+	pods     watch.Informer[*pod]
+	stop     context.CancelFunc
+	warnings map[types.UID]writtenWarning
+}
+
+// Duty keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface.
+func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	return s.dutyWithTiming(ctx, t, timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute})
+}
+
+func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays timing) reconcile.Duty {
+	client := t.Cluster.Kube()
+	r := &reconciler{
+		kube: client, settings: s, timing: delays, caches: t.Caches,
+		policies: watch.NewDecodingInformer(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, decodePolicy, watch.Options[*networkPolicy]{
+			Indexers: cache.TypedIndexers[*networkPolicy]{
+				indexByNamespace: func(p *networkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
+			},
+		}),
+		networkOf: reconcile.Digest(t.Networks, func(n *nadv1.NetworkAttachmentDefinition) network { return parseNetwork(n.Spec.Config) }),
+		queue:     reconcile.NewQueue[string](ctx, "networkpolicies"),
+		watched:   map[string]*watchedNamespace{},
+	}
+	work := func(ctx context.Context) {
+		defer r.informers.Wait()
+		r.queue.RunWorkers(ctx, 1, t.Log, func(limited context.Context, namespace string) (bool, error) {
+			return false, r.reconcile(limited, ctx, namespace)
+		})
+	}
+	return reconcile.Duty{
+		Feeds: []reconcile.Loop{r.policies.RunWithContext},
+		Needs: []watch.Cache{r.policies, t.Endpoints, t.Blocks},
+		Begin: r.addEventHandlers,
+		Work:  []reconcile.Loop{work},
+	}
+}
+
+func (r *reconciler) enqueue(namespace string) { r.queue.AddAfter(namespace, r.timing.settle) }
+
+func (r *reconciler) addEventHandlers() error {
+	endpointChanged := func(e *holder.Endpoint) {
+		if len(r.policies.By(indexByNamespace, e.Namespace)) > 0 {
+			r.enqueue(e.Namespace)
+		}
+	}
+	definitionChanged := func(*reconcile.Network) {
+		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(indexByNamespace) {
+			r.enqueue(namespace)
+		}
+	}
+	return errors.Join(
+		r.caches.Endpoints.AddTypedIndexers(cache.TypedIndexers[*holder.Endpoint]{
+			indexByNamespace: func(e *holder.Endpoint) ([]string, error) { return []string{e.Namespace}, nil },
+		}),
+		r.caches.Endpoints.On(func(_, is *holder.Endpoint) { endpointChanged(is) }, endpointChanged),
+		r.caches.Networks.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByUnderlayIPAM: r.underlayIPAMKeys}),
+		r.caches.Networks.On(func(was, is *reconcile.Network) {
+			if was == nil || r.networkOf(was) != r.networkOf(is) {
+				definitionChanged(is)
+			}
+		}, definitionChanged),
+		r.policies.On(
+			func(_, is *networkPolicy) { r.enqueue(is.Namespace) },
+			func(was *networkPolicy) { r.enqueue(was.Namespace) }),
+	)
+}
+
+// reconcile updates the events of a namespace's policies, and starts or stops the watch of its pods. A watch
+// ends with the context leadership at the latest.
+func (r *reconciler) reconcile(ctx, leadership context.Context, namespace string) error {
+	policies := r.policies.By(indexByNamespace, namespace)
+	if len(policies) == 0 {
+		r.stopWatch(namespace)
+		return nil
+	}
+	networks := &classifier{Settings: r.settings, kube: r.kube}
+	if r.caches.Networks.HasSynced() {
+		networks.cached = func(key string) networkKind {
+			if n, ok := r.caches.Networks.Get(key); ok {
+				return r.networkOf(n).kind
+			}
+			return kindUnknown
+		}
+	}
+	defaultKind, err := networks.classify(ctx, r.settings.defaultNetwork())
+	if err != nil {
+		return err
+	}
+	isDefaultUnderlay := defaultKind == kindUnderlay
+	needsWatch := r.mayHaveUnderlayPods(namespace, isDefaultUnderlay)
+	w := r.watched[namespace]
+	if w == nil && !needsWatch {
+		return nil
+	}
+	if w == nil || w.source.keepsAll != isDefaultUnderlay {
+		return r.startWatch(leadership, namespace, isDefaultUnderlay)
+	}
+	if !w.pods.HasSynced() {
+		r.enqueue(namespace)
+		return nil
+	}
+	pods, err := r.listExposedPods(ctx, w, networks)
+	if err != nil {
+		return err
+	}
+	if err := r.updateEvents(ctx, w, policies, pods); err != nil {
+		return err
+	}
+	if len(pods) == 0 && !needsWatch {
+		r.stopWatch(namespace)
+	}
+	return nil
+}
+
+// startWatch starts or restarts the watch of a namespace's pods, and queues the namespace.
+func (r *reconciler) startWatch(ctx context.Context, namespace string, keepsAll bool) error {
+	w := &watchedNamespace{source: podSource{r.kube.Pods(namespace), keepsAll}}
+	if earlier := r.watched[namespace]; earlier != nil {
+		earlier.stop()
+		w.warnings = earlier.warnings
+	}
+	w.pods = watch.NewDecodingInformer(w.source, &corev1.Pod{},
+		func(stored *corev1.Pod) *pod { return decodePod(stored, r.settings.ClusterNetwork) }, watch.Options[*pod]{})
+	ctx, w.stop = context.WithCancel(ctx)
+	r.watched[namespace] = w
+	r.informers.Go(func() { w.pods.RunWithContext(ctx) })
+	r.enqueue(namespace)
+	return w.pods.On(func(was, is *pod) {
+		if was == nil || !is.hasSameWarnings(was) {
+			r.enqueue(namespace)
+		}
+	}, func(*pod) { r.enqueue(namespace) })
+}
+
+func (r *reconciler) stopWatch(namespace string) {
+	if w := r.watched[namespace]; w != nil {
+		w.stop()
+		delete(r.watched, namespace)
+	}
+}
+
+// listExposedPods returns the pods of a namespace that have underlay interfaces. DRANET's NICs have no
+// annotation, and are taken from the pod's endpoint.
+func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, networks *classifier) ([]exposedPod, error) {
+	var exposed []exposedPod
+	for _, p := range w.pods.All() {
+		underlay, err := networks.listUnderlayInterfaces(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if e, ok := r.caches.Endpoints.Get(p.Namespace + "/" + p.Name); ok && e.Record.PodUID == string(p.UID) {
+			for _, a := range e.Record.Addresses {
+				if nic := (attachment{a.Interface, dranet.Driver}); dranet.IsDRAInterfaceName(a.Interface) && !slices.Contains(underlay, nic) {
+					underlay = append(underlay, nic)
+				}
+			}
+		}
+		if len(underlay) > 0 {
+			exposed = append(exposed, exposedPod{p, underlay})
+		}
+	}
+	return exposed, nil
+}
+
+// updateEvents updates the event of each policy, and queues the namespace for the next write that is due. Each
+// policy is compared with each pod, so the policies that are left after [bounded.WorkTime] come first in a later turn.
+func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*networkPolicy, pods []exposedPod) error {
+	warnings := map[types.UID]writtenWarning{}
+	var errs []error
+	var work time.Duration
+	slices.SortFunc(policies, func(x, y *networkPolicy) int {
+		return cmp.Or(w.warnings[x.UID].checkedAt.Compare(w.warnings[y.UID].checkedAt), strings.Compare(x.Name, y.Name))
+	})
+	for _, policy := range policies {
+		last := w.warnings[policy.UID]
+		if work > bounded.WorkTime {
+			warnings[policy.UID] = last
+			r.queue.AddAfter(policy.Namespace, r.timing.podListUpdate)
+			continue
+		}
+		began := time.Now()
+		next := newWarning(policy, findGaps(policy, pods))
+		work += time.Since(began)
+		written, due, err := r.updateEvent(ctx, policy, next, last)
+		if err != nil {
+			written, errs = last, append(errs, err)
+		} else if due > 0 {
+			r.queue.AddAfter(policy.Namespace, due)
+		}
+		written.checkedAt = began
+		warnings[policy.UID] = written
+	}
+	w.warnings = warnings
+	return errors.Join(errs...)
+}

@@ -1,0 +1,98 @@
+package netpolicy
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+)
+
+// acknowledgedAnnotation on a NetworkPolicy lists, separated by commas, the networks that get no warning.
+const acknowledgedAnnotation = "holdfast.dev/uncovered-networks"
+
+// A warning names at most maxInterfacesNamed interfaces, and maxPodsNamed pods for each of them.
+const (
+	maxInterfacesNamed = 4
+	maxPodsNamed       = 3
+)
+
+// exposedPod is a pod with its underlay interfaces.
+type exposedPod struct {
+	*pod
+	underlay []attachment
+}
+
+// gaps maps each underlay interface that a policy does not cover to the selected pods that have it.
+type gaps map[attachment][]string
+
+// findGaps returns the underlay interfaces of the pods that the policy selects, except in networks that the
+// policy acknowledges.
+func findGaps(policy *networkPolicy, pods []exposedPod) gaps {
+	if policy.selector == nil {
+		return nil
+	}
+	acknowledged, found := sets.New(listAcknowledgedNetworks(policy)...), gaps{}
+	for _, p := range pods {
+		if !policy.selector.Matches(labels.Set(p.Labels)) {
+			continue
+		}
+		name := p.Name
+		if p.machine != "" {
+			name += " (machine " + p.machine + ")"
+		}
+		for _, a := range p.underlay {
+			// As in a pod's annotation, a network of the same namespace may be written without the namespace.
+			shortName := strings.TrimPrefix(a.network, policy.Namespace+"/")
+			if !acknowledged.Has(a.network) && !acknowledged.Has(shortName) {
+				found[a] = append(found[a], name)
+			}
+		}
+	}
+	return found
+}
+
+func listAcknowledgedNetworks(policy *networkPolicy) []string {
+	return strings.Fields(strings.ReplaceAll(policy.acknowledged, ",", " "))
+}
+
+// sortedInterfaces returns the interfaces in the order of their networks and names.
+func (g gaps) sortedInterfaces() []attachment {
+	return slices.SortedFunc(maps.Keys(g), func(a, b attachment) int {
+		return cmp.Or(cmp.Compare(a.network, b.network), cmp.Compare(a.ifname, b.ifname))
+	})
+}
+
+// describe returns the lines of the warning for a policy: one for each interface, and the way out. It returns
+// nil if there is no gap.
+func (g gaps) describe(policy *networkPolicy) (lines []string) {
+	if policy.exceeded != nil {
+		return []string{"the policy is not checked for underlay interfaces, because " + policy.exceeded.Error()}
+	}
+	if len(g) == 0 {
+		return nil
+	}
+	networks := listAcknowledgedNetworks(policy)
+	for i, a := range g.sortedInterfaces() {
+		if i == maxInterfacesNamed {
+			lines = append(lines, fmt.Sprintf("the policy does not cover %d more", len(g)-i))
+			break
+		}
+		if !slices.Contains(networks, a.network) {
+			networks = append(networks, a.network)
+		}
+		noun := "pods"
+		if len(g[a]) == 1 {
+			noun = "pod"
+		}
+		pods := holder.JoinFirstNames(slices.Sorted(slices.Values(g[a])), maxPodsNamed)
+		lines = append(lines, fmt.Sprintf("the policy does not cover %s (network %s) of %s %s", a.ifname, a.network, noun, pods))
+	}
+	return append(lines, fmt.Sprintf(
+		"underlay traffic bypasses NetworkPolicies: filter it elsewhere, then annotate the policy with %s=%s", acknowledgedAnnotation, strings.Join(networks, ",")))
+}

@@ -1,0 +1,204 @@
+package autopools
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// maxBlockReads limits the blocks that are read one by one before a pool loses addresses. Beyond it, all blocks
+// are listed.
+const maxBlockReads = 64
+
+// Syncer writes the automatic pools of subnets. Its methods may be called concurrently for different subnets.
+type Syncer struct {
+	Cluster  *cluster.Client
+	Surveyor *survey.Surveyor
+	Settings application.Settings
+	// ConcurrentWrites is how many pools of a subnet are written at once. It is at least 1.
+	ConcurrentWrites int
+
+	mu sync.Mutex
+	// surveys holds the result of the last survey of each subnet, by name.
+	surveys map[string]subnetSurvey
+}
+
+// Result is a plan together with the outcome of its changes.
+type Result struct {
+	subnetplan.Plan
+	// Errors has one element for each change, which is nil if the change was written.
+	Errors []error
+}
+
+// Sync writes the changes that a subnet needs. The state comes from caches. If it calls for no change, Sync sends no
+// request. Otherwise Sync reads the subnet and its pools again, so that it never takes an address twice, and writes
+// the plan that follows from them. asked is when the last demand for addresses was seen.
+func (s *Syncer) Sync(ctx context.Context, state subnetplan.State, asked time.Time) (Result, error) {
+	state.AwaitsSurveys = true
+	plan, err := s.planWithoutForeignAddresses(ctx, &state, asked)
+	if err != nil || len(plan.Changes) == 0 {
+		return Result{Plan: plan}, err
+	}
+	if err := s.readSubnetAndPools(ctx, &state); err != nil {
+		return Result{}, err
+	}
+	if plan, err = s.planWithoutForeignAddresses(ctx, &state, asked); err != nil {
+		return Result{}, err
+	}
+	result := Result{Plan: plan, Errors: make([]error, len(plan.Changes))}
+	var writes errgroup.Group
+	writes.SetLimit(s.ConcurrentWrites)
+	for i := range plan.Changes {
+		writes.Go(func() error {
+			result.Errors[i] = panics.AsError(ctx, "write a pool of a subnet", state.Name, func() error { return s.write(ctx, &plan.Changes[i], state.Usage.Taken) })()
+			return nil // One application's error does not hold up the others.
+		})
+	}
+	return result, errors.Join(append(result.Errors, writes.Wait())...)
+}
+
+// readSubnetAndPools replaces the subnet and the pools with its label by the results of quorum reads.
+func (s *Syncer) readSubnetAndPools(ctx context.Context, state *subnetplan.State) error {
+	subnet, err := s.Cluster.Kinds().Subnets().Get(ctx, state.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		subnet = nil
+	} else if err != nil {
+		return fmt.Errorf("read subnet %s: %w", state.Name, err)
+	} else if state.Subnet == nil || state.Subnet.Spec.Subnet != subnet.Spec.Subnet {
+		return fmt.Errorf("subnet %s has a network whose pools and blocks the state lacks: %w", state.Name, lease.ErrConflict)
+	}
+	var pools []*v2beta1.SpiderIPPool
+	listed := map[string]bool{}
+	err = kube.ForEachListed(ctx, s.Cluster.Kinds().IPPools().List, metav1.ListOptions{LabelSelector: application.LabelSubnet + "=" + state.Name},
+		func(pool *v2beta1.SpiderIPPool) { pools, listed[pool.Name] = append(pools, pool), true })
+	if err != nil {
+		return fmt.Errorf("list the pools of subnet %s: %w", state.Name, err)
+	}
+	for _, pool := range state.Pools {
+		if !listed[pool.Name] && pool.Labels[application.LabelSubnet] != state.Name {
+			pools = append(pools, pool)
+		}
+	}
+	state.Subnet, state.Pools = subnet, pools
+	return nil
+}
+
+// write writes one change, unless the pool has changed since it was read. taken holds the addresses that the plan
+// knew to be leased or pinned.
+func (s *Syncer) write(ctx context.Context, c *subnetplan.Change, taken subnetplan.Set) (err error) {
+	if c.Is == nil || len(c.Removed) > 0 {
+		if err := s.confirmWorkload(ctx, c); err != nil {
+			return err
+		}
+		if err := s.confirmUnused(ctx, c.Removed.Without(taken)); err != nil {
+			return fmt.Errorf("pool %s: %w", c.Was.Name, err)
+		}
+	}
+	pools := s.Cluster.Kinds().IPPools()
+	if c.Is == nil {
+		unchanged := &metav1.Preconditions{UID: &c.Was.UID, ResourceVersion: &c.Was.ResourceVersion}
+		if err := pools.Delete(ctx, c.Was.Name, metav1.DeleteOptions{Preconditions: unchanged}); err != nil {
+			return fmt.Errorf("delete pool %s: %w", c.Was.Name, reconcile.WrapIfWriteConflict(err))
+		}
+		return nil
+	}
+	c.Is.Labels = admission.DesiredPoolLabels(c.Is) // The webhook does not see the pools that the controller creates.
+	withdraw := func() {}
+	if !c.NeedsSurvey {
+		withdraw = s.Surveyor.ExpectUnusedAddresses(c.Was, c.Is)
+	}
+	if c.Was == nil {
+		_, err = pools.Create(ctx, c.Is, metav1.CreateOptions{FieldManager: application.FieldManager})
+	} else {
+		_, err = pools.Update(ctx, c.Is, metav1.UpdateOptions{FieldManager: application.FieldManager})
+	}
+	if err != nil {
+		withdraw()
+		return fmt.Errorf("write pool %s: %w", c.Is.Name, reconcile.WrapIfWriteConflict(err))
+	}
+	return nil
+}
+
+// confirmWorkload returns a conflict unless a quorum read shows the workload from which a change follows.
+func (s *Syncer) confirmWorkload(ctx context.Context, c *subnetplan.Change) error {
+	id, w := application.KeyOfPool(c.Was).Application, c.Workload
+	if w != nil && w.StandIn != nil {
+		id, w = w.StandIn.ID(), w.StandIn
+	}
+	kind, isRead := s.Settings.KindOf(id)
+	if !isRead {
+		return nil // A Rollout is gone with its last ReplicaSet.
+	}
+	name := id.Name
+	if w != nil {
+		name = w.Name // The ID may have a shortened name.
+	}
+	stored, err := workloadClient{s.Cluster.Kube().REST(), kind}.get(ctx, id.Namespace, name)
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("read %s: %w", id, err)
+	}
+	isGone, wasGone := err != nil || stored.DeletionTimestamp != nil, w == nil || w.DeletionTimestamp != nil
+	if isGone && wasGone {
+		return nil
+	}
+	if isGone || wasGone || !stored.NeedsSamePools(w) {
+		return fmt.Errorf("%s has changed: %w", id, lease.ErrConflict)
+	}
+	return nil
+}
+
+// confirmUnused returns a conflict unless quorum reads show that none of the addresses is leased or pinned.
+func (s *Syncer) confirmUnused(ctx context.Context, addrs subnetplan.Set) error {
+	blocks, err := s.fetchBlocks(ctx, addrs)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(blocks, func(b *ipblock.Object) bool { return len(subnetplan.TakenIn(b).Within(addrs)) > 0 }) {
+		return fmt.Errorf("an address that it was to lose is in use: %w", lease.ErrConflict)
+	}
+	return nil
+}
+
+// fetchBlocks returns at least the existing blocks that contain one of the addresses.
+func (s *Syncer) fetchBlocks(ctx context.Context, addrs subnetplan.Set) (blocks []*ipblock.Object, err error) {
+	client := s.Cluster.Kinds().IPBlocks()
+	var names []string
+	for prefix := range ipblock.BlocksOverlapping(addrs.IPSet()) {
+		if names = append(names, lease.Name(prefix)); len(names) > maxBlockReads {
+			err := kube.ForEachListed(ctx, client.List, metav1.ListOptions{}, func(b *v1alpha1.IPBlock) { blocks = append(blocks, ipblock.DecodeForCache(b)) })
+			if err != nil {
+				return nil, fmt.Errorf("list blocks: %w", err)
+			}
+			return blocks, nil
+		}
+	}
+	for _, name := range names {
+		b, err := client.Get(ctx, name, metav1.GetOptions{})
+		if err == nil {
+			blocks = append(blocks, ipblock.DecodeForCache(b))
+		} else if !apierrors.IsNotFound(err) {
+			return nil, fmt.Errorf("read block %s: %w", name, err)
+		}
+	}
+	return blocks, nil
+}

@@ -1,0 +1,132 @@
+package subnets
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"go4.org/netipx"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+)
+
+const (
+	// maxControlledPoolsBytes is the size above which status.controlledIPPools is omitted. The API server rejects
+	// objects above 1.5 MiB, and the counts of a SpiderSubnet that cannot be written would become stale.
+	maxControlledPoolsBytes = 768 << 10
+	// maxListedConflicts is how many violated rules the Conflicting condition lists.
+	maxListedConflicts = 3
+)
+
+// controlledPool is one entry of status.controlledIPPools, in Spiderpool's format.
+type controlledPool struct {
+	IPs []string `json:"ips"`
+	// Application names the workload of an automatic pool, such as apps_v1_Deployment_shop_web.
+	Application string `json:"application,omitempty"`
+}
+
+// division describes how the addresses of a SpiderSubnet are divided among pools.
+type division struct {
+	// addrs holds the addresses of the SpiderSubnet. It is empty if the spec is invalid, and specErr then says why.
+	addrs   subnetplan.Set
+	specErr error
+	// allocated holds the addresses in addrs that pools have.
+	allocated subnetplan.Set
+	pools     map[string]controlledPool
+}
+
+// divide computes the division of a SpiderSubnet. others and pools are the objects in its network. The result has
+// the members of the SpiderSubnet and any other pool with its addresses, so an address that it omits is in no pool.
+// A pool that is being deleted still has its addresses.
+func divide(s *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools []v2beta1.SpiderIPPool) *division {
+	addrs, err := s.Spec.AsPool().Addresses()
+	d := &division{addrs: subnetplan.SetOf(addrs), specErr: err, pools: map[string]controlledPool{}}
+	var allocated []netipx.IPRange
+	for i := range pools {
+		p := &pools[i]
+		listed := listedAddresses(p)
+		inSubnet, frame := listed.Within(d.addrs), admission.SubnetOfPool(p, others)
+		if isMember := frame != nil && frame.Name == s.Name; isMember || len(inSubnet) > 0 {
+			d.pools[p.Name] = controlledPool{IPs: append([]string{}, v2beta1.FormatRanges(listed.IPSet())...), Application: applicationOf(p)}
+			allocated = append(allocated, inSubnet...)
+		}
+	}
+	d.allocated = subnetplan.Union(allocated)
+	return d
+}
+
+// listedAddresses returns a pool's spec.ips without spec.excludeIPs, as Spiderpool reports them: with network and
+// broadcast addresses. An invalid pool has all of spec.ips, because it may be corrected.
+func listedAddresses(p *v2beta1.SpiderIPPool) subnetplan.Set {
+	addrs, err := p.Spec.Addresses()
+	if err != nil {
+		addrs, _ = v2beta1.ParseRanges(p.Spec.IPs)
+	}
+	ranges := subnetplan.SetOf(addrs)
+	for _, u := range p.Spec.Unusable() {
+		ranges = append(ranges, netipx.IPRangeFrom(u.Addr, u.Addr))
+	}
+	return subnetplan.Union(ranges)
+}
+
+// applicationOf returns [controlledPool.Application] of a pool, or "" for a pool that a person wrote.
+func applicationOf(p *v2beta1.SpiderIPPool) string {
+	if !application.IsAutomatic(p) {
+		return ""
+	}
+	id := application.KeyOfPool(p).Application
+	return strings.Join([]string{strings.Replace(application.APIVersionOfPool(p), "/", "_", 1), id.Kind, id.Namespace, id.Name}, "_")
+}
+
+// setStatus overwrites the status of a SpiderSubnet. conflicts are the reasons why the webhook would reject it.
+func (d *division) setStatus(s *v2beta1.SpiderSubnet, conflicts field.ErrorList) error {
+	text, err := json.Marshal(d.pools)
+	if err != nil {
+		return fmt.Errorf("encode the pools of SpiderSubnet %s: %w", s.Name, err)
+	}
+	s.Status = v2beta1.SubnetStatus{TotalIPCount: new(d.addrs.Count()), AllocatedIPCount: new(d.allocated.Count()), Conditions: s.Status.Conditions}
+	if len(d.pools) > 0 && len(text) <= maxControlledPoolsBytes {
+		s.Status.ControlledIPPools = new(string(text))
+	}
+	usable := metav1.Condition{Type: v2beta1.ConditionUsable, Status: metav1.ConditionTrue, Reason: "SpecUnderstood", Message: "the spec is valid"}
+	conflicting := metav1.Condition{Type: v2beta1.ConditionConflicting, Status: metav1.ConditionFalse, Reason: "RulesKept", Message: "no rule is broken"}
+	if d.specErr != nil {
+		usable.Status, usable.Reason, usable.Message = metav1.ConditionFalse, "SpecRefused", d.specErr.Error()
+	} else if len(conflicts) > 0 {
+		conflicting.Status, conflicting.Reason = metav1.ConditionTrue, "RuleBroken"
+		conflicting.Message = conflicts[:min(len(conflicts), maxListedConflicts)].ToAggregate().Error()
+	}
+	for _, c := range []metav1.Condition{usable, conflicting} {
+		c.ObservedGeneration = s.Generation
+		meta.SetStatusCondition(&s.Status.Conditions, c)
+	}
+	return nil
+}
+
+// countByState returns the metrics of the SpiderSubnet.
+func (d *division) countByState(reservations []*v2beta1.SpiderReservedIP) metrics.SubnetCounts {
+	var reserved []netipx.IPRange
+	for _, r := range reservations {
+		if addrs, _ := r.Spec.Addresses(); r.DeletionTimestamp == nil { // An invalid SpiderReservedIP reserves nothing.
+			reserved = append(reserved, subnetplan.SetOf(addrs)...)
+		}
+	}
+	unallocated := d.addrs.Without(d.allocated)
+	withheld := unallocated.Within(subnetplan.Union(reserved))
+	counts := metrics.SubnetCounts{Allocated: d.allocated.Count(), Reserved: withheld.Count(), Free: unallocated.Without(withheld).Count()}
+	for _, p := range d.pools {
+		if p.Application != "" {
+			counts.AutomaticPools++
+		} else {
+			counts.ManualPools++
+		}
+	}
+	return counts
+}

@@ -1,0 +1,392 @@
+package takeover
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/version"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// ClusterSnapshot holds the API objects that matter for a switch between Spiderpool and Holdfast.
+type ClusterSnapshot struct {
+	// Version is the version of the API server, such as v1.37.2.
+	Version      string
+	Pools        []v2beta1.SpiderIPPool
+	Networks     []v2beta1.SpiderMultusConfig
+	Coordinators []v2beta1.SpiderCoordinator
+	Endpoints    []v2beta1.SpiderEndpoint
+	Pods         []corev1.Pod
+	Subnets      []v2beta1.SpiderSubnet
+	Reserved     []*v2beta1.SpiderReservedIP
+	// Workloads are the objects that name a subnet for their pods, or have an automatic pool.
+	Workloads []*unstructured.Unstructured
+	// OperatorKinds are the kinds that have automatic pools and are not built in. The path of their pods'
+	// annotations is empty if no object shows it.
+	OperatorKinds []application.Kind
+	// Settings are those with which Holdfast will run. [ReadCluster] sets the chart's defaults.
+	Settings SubnetSettings
+	// DropsUnknownFields allows [PrepareSwitchToHoldfast] to lose the fields that Holdfast's CRDs lack.
+	DropsUnknownFields bool
+	// ReadAt is when the cluster was read.
+	ReadAt time.Time
+	// Blocks is the number of IPBlocks.
+	Blocks int
+	// Templates hold the annotations that apply to pods. They come from the pod templates of workloads, from
+	// pods that belong to no such workload, and from namespaces.
+	Templates []ObjectAnnotations
+	// Spiderpool and Holdfast list the installed Helm releases of each IPAM.
+	Spiderpool, Holdfast []HelmRelease
+	// Multus names the DaemonSets that seem to install Multus and belong to neither Spiderpool nor Holdfast.
+	Multus []string
+	// Definitions are the installed CustomResourceDefinitions of Spiderpool's and Holdfast's
+	// groups, by name.
+	Definitions map[string]map[string]any
+	// Unread describes the API reads that failed.
+	Unread []string
+
+	// shipped has Holdfast's CRDs by name.
+	shipped map[string]shippedCRD
+	// mismatches are the parts of the stored objects that Holdfast's schemas do not know.
+	mismatches []storedMismatch
+	// ofUnknownKinds names the objects of Spiderpool's kinds that Holdfast does not have.
+	ofUnknownKinds []string
+	// otherVersions has a finding for each CRD whose objects are stored in an API version that Holdfast lacks.
+	otherVersions []Finding
+}
+
+// ObjectAnnotations holds annotations that apply to pods.
+type ObjectAnnotations struct {
+	// Object names the workload, pod or namespace that carries the annotations.
+	Object      string
+	Annotations map[string]string
+}
+
+// HelmRelease is an installed Helm release.
+type HelmRelease struct {
+	Namespace, Name string
+	Uninstall       HelmUninstallEffect
+}
+
+// HelmUninstallEffect says what `helm uninstall` of a release does to the pools and their related objects.
+type HelmUninstallEffect int
+
+const (
+	// UninstallEffectUnknown means that the effect of `helm uninstall` is unknown, because no Helm record of
+	// the release could be read.
+	UninstallEffectUnknown HelmUninstallEffect = iota
+	// UninstallKeepsPools means that `helm uninstall` leaves the pools in place.
+	UninstallKeepsPools
+	// UninstallDeletesPools means that `helm uninstall` runs a pre-delete hook that deletes the pools.
+	UninstallDeletesPools
+)
+
+func newGVR(group, version, name string) schema.GroupVersionResource {
+	return schema.GroupVersionResource{Group: group, Version: version, Resource: name}
+}
+
+func spiderpoolResource(name string) schema.GroupVersionResource {
+	return v2beta1.GroupVersion().WithResource(name)
+}
+
+// crdResource is the resource of CustomResourceDefinitions.
+func crdResource() schema.GroupVersionResource {
+	return newGVR("apiextensions.k8s.io", "v1", "customresourcedefinitions")
+}
+
+// clusterReader reads API objects into a Cluster.
+type clusterReader struct {
+	client  dynamic.Interface
+	cluster *ClusterSnapshot
+	// resourceOfKind has the resource name of each kind that a CRD defines.
+	resourceOfKind map[schema.GroupKind]string
+	// installedSchemas has the installed schemas of the kinds that Holdfast has, by the name of their CRD.
+	installedSchemas map[string]fieldSchema
+}
+
+func newClusterReader(config *rest.Config) (*clusterReader, error) {
+	client, err := dynamic.NewForConfig(config)
+	if err != nil {
+		return nil, err
+	}
+	shipped, err := shippedCRDs()
+	return &clusterReader{
+		client: client, resourceOfKind: map[schema.GroupKind]string{}, installedSchemas: map[string]fieldSchema{},
+		cluster: &ClusterSnapshot{Definitions: map[string]map[string]any{}, ReadAt: time.Now(), shipped: shipped},
+	}, err
+}
+
+// ReadCluster reads the cluster that config connects to. It returns an error only if the API server does not
+// answer at all. Other failures are listed in the result's field Unread.
+func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, error) {
+	api, err := cluster.New(config, nil)
+	if err != nil {
+		return nil, err
+	}
+	var version version.Info
+	answer, err := api.Kube().REST().Get().AbsPath("/version").DoRaw(ctx)
+	if err == nil {
+		err = json.Unmarshal(answer, &version)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("ask the API server at %s for its version: %w", config.Host, err)
+	}
+	r, err := newClusterReader(config)
+	if err != nil {
+		return nil, err
+	}
+	r.cluster.Version = version.GitVersion
+	if r.cluster.Settings, err = ReadSubnetSettings(nil); err != nil {
+		return nil, err
+	}
+	r.readCustomResources(ctx)
+	r.readWorkloads(ctx)
+	r.readApplications(ctx)
+	for i := range r.cluster.Spiderpool {
+		r.readUninstallEffect(ctx, &r.cluster.Spiderpool[i])
+	}
+	return r.cluster, nil
+}
+
+// forEachObject calls f for every object of a resource, converted to T. A resource that the API server does
+// not serve counts as empty.
+func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema.GroupVersionResource, f func(*T)) {
+	err := kube.ForEachListed(ctx, r.client.Resource(resource).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
+		r.compareWithSchema(resource, item)
+		into := new(T)
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, into); err != nil {
+			r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("decode %s %s/%s: %v", item.GetKind(), item.GetNamespace(), item.GetName(), err))
+			return
+		}
+		f(into)
+	})
+	if err != nil && !apierrors.IsNotFound(err) {
+		r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("list %s: %v", resource.GroupResource(), err))
+	}
+}
+
+// readCustomResources reads the custom resources of Spiderpool and Holdfast, and their CRDs.
+func (r *clusterReader) readCustomResources(ctx context.Context) {
+	c := r.cluster
+	// The CRDs come first, because each object is compared with its schemas.
+	forEachObject(ctx, r, crdResource(), func(d *crd) {
+		r.recordResource(d)
+		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
+			c.Definitions[d.Name] = d.Spec
+			r.readDefinition(ctx, d)
+		}
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidercoordinators"), func(s *v2beta1.SpiderCoordinator) {
+		c.Coordinators = append(c.Coordinators, *s)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spiderippools"), func(p *v2beta1.SpiderIPPool) {
+		c.Pools = append(c.Pools, *p)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidermultusconfigs"), func(n *v2beta1.SpiderMultusConfig) {
+		c.Networks = append(c.Networks, *n)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spiderendpoints"), func(e *v2beta1.SpiderEndpoint) {
+		c.Endpoints = append(c.Endpoints, *e)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidersubnets"), func(s *v2beta1.SpiderSubnet) {
+		c.Subnets = append(c.Subnets, *s)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spiderreservedips"), func(reserved *v2beta1.SpiderReservedIP) {
+		c.Reserved = append(c.Reserved, reserved)
+	})
+	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) {
+		c.Blocks++
+	})
+}
+
+// crd holds the metadata, the untyped spec and the stored versions of a CustomResourceDefinition.
+type crd struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              map[string]any `json:"spec"`
+	Status            struct {
+		StoredVersions []string `json:"storedVersions"`
+	} `json:"status"`
+}
+
+// readWorkloads reads pods, namespaces and the workloads that create pods.
+func (r *clusterReader) readWorkloads(ctx context.Context) {
+	c := r.cluster
+	add := func(kind string, o *metav1.ObjectMeta, t *corev1.PodTemplateSpec) {
+		if !inheritsPodTemplateFromOwner(o) {
+			c.Templates = append(c.Templates, ObjectAnnotations{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
+		}
+	}
+	forEachObject(ctx, r, newGVR("", "v1", "pods"), func(p *corev1.Pod) {
+		c.Pods = append(c.Pods, *p)
+		owner := metav1.GetControllerOf(p)
+		if owner == nil || !slices.Contains([]string{"ReplicaSet", "StatefulSet", "DaemonSet", "Job"}, owner.Kind) {
+			c.Templates = append(c.Templates, ObjectAnnotations{Object: "Pod " + p.Namespace + "/" + p.Name, Annotations: p.Annotations})
+		}
+	})
+	forEachObject(ctx, r, newGVR("", "v1", "namespaces"), func(n *corev1.Namespace) {
+		c.Templates = append(c.Templates, ObjectAnnotations{Object: "Namespace " + n.Name, Annotations: n.Annotations})
+	})
+	forEachObject(ctx, r, newGVR("apps", "v1", "deployments"), func(d *appsv1.Deployment) {
+		add("Deployment", &d.ObjectMeta, &d.Spec.Template)
+		c.recordIPAMHelmRelease(&d.ObjectMeta)
+	})
+	forEachObject(ctx, r, newGVR("apps", "v1", "daemonsets"), func(d *appsv1.DaemonSet) {
+		add("DaemonSet", &d.ObjectMeta, &d.Spec.Template)
+		if !c.recordIPAMHelmRelease(&d.ObjectMeta) && installsMultus(&d.Spec.Template.Spec) {
+			c.Multus = append(c.Multus, d.Namespace+"/"+d.Name)
+		}
+	})
+	forEachObject(ctx, r, newGVR("apps", "v1", "replicasets"), func(s *appsv1.ReplicaSet) {
+		add("ReplicaSet", &s.ObjectMeta, &s.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("apps", "v1", "statefulsets"), func(s *appsv1.StatefulSet) {
+		if policy, ok := s.Annotations[identity.RetentionAnnotation]; ok {
+			metav1.SetMetaDataAnnotation(&s.Spec.Template.ObjectMeta, identity.RetentionAnnotation, policy)
+		}
+		add("StatefulSet", &s.ObjectMeta, &s.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("batch", "v1", "jobs"), func(j *batchv1.Job) {
+		add("Job", &j.ObjectMeta, &j.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("batch", "v1", "cronjobs"), func(j *batchv1.CronJob) {
+		add("CronJob", &j.ObjectMeta, &j.Spec.JobTemplate.Spec.Template)
+	})
+}
+
+// inheritsPodTemplateFromOwner reports whether a Deployment or CronJob owns the workload. The workload's pod
+// template is then a copy of the owner's, so only the owner needs a review. A workload that an operator owns
+// is reviewed itself.
+func inheritsPodTemplateFromOwner(o *metav1.ObjectMeta) bool {
+	owner := metav1.GetControllerOf(o)
+	return owner != nil && slices.Contains([]string{"Deployment", "CronJob"}, owner.Kind)
+}
+
+// recordIPAMHelmRelease records the Helm release that an object belongs to, and reports whether that is a
+// release of Spiderpool or Holdfast. Other releases are ignored.
+func (c *ClusterSnapshot) recordIPAMHelmRelease(o *metav1.ObjectMeta) (added bool) {
+	chart := o.Labels["helm.sh/chart"]
+	release := HelmRelease{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
+	for prefix, releases := range map[string]*[]HelmRelease{"spiderpool-": &c.Spiderpool, "holdfast-": &c.Holdfast} {
+		if !strings.HasPrefix(chart, prefix) {
+			continue
+		}
+		if !slices.Contains(*releases, release) {
+			*releases = append(*releases, release)
+		}
+		return true
+	}
+	return false
+}
+
+func installsMultus(pod *corev1.PodSpec) bool {
+	return slices.ContainsFunc(slices.Concat(pod.InitContainers, pod.Containers), func(c corev1.Container) bool {
+		return strings.Contains(c.Image, "multus")
+	})
+}
+
+// helmRevision holds the needed fields of the record that Helm stores for each revision of a release.
+type helmRevision struct {
+	Namespace string `json:"namespace"`
+	Version   int    `json:"version"`
+	Hooks     []struct {
+		Events []string `json:"events"`
+	} `json:"hooks"`
+}
+
+// readUninstallEffect records in release whether `helm uninstall` would delete the pools. It looks for a
+// pre-delete hook in the newest revision, because Helm runs that revision's hooks even if the revision has
+// failed.
+func (r *clusterReader) readUninstallEffect(ctx context.Context, release *HelmRelease) {
+	newest, err := r.readNewestHelmRevision(ctx, release)
+	if err != nil {
+		r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("read Helm's record of the release %s/%s: %v", release.Namespace, release.Name, err))
+		return
+	}
+	if newest == nil {
+		return
+	}
+	release.Uninstall = UninstallKeepsPools
+	for _, h := range newest.Hooks {
+		if slices.Contains(h.Events, "pre-delete") {
+			release.Uninstall = UninstallDeletesPools
+		}
+	}
+}
+
+// readNewestHelmRevision returns the newest revision of a Helm release, or nil if the API server has no
+// record of it. Helm stores a Secret or a ConfigMap for each revision in the release's namespace, but Flux
+// stores them in its own namespace.
+func (r *clusterReader) readNewestHelmRevision(ctx context.Context, release *HelmRelease) (newest *helmRevision, err error) {
+	for _, namespace := range []string{release.Namespace, metav1.NamespaceAll} {
+		for _, kind := range []string{"secrets", "configmaps"} {
+			list := r.client.Resource(newGVR("", "v1", kind)).Namespace(namespace).List
+			var unreadable error
+			err := kube.ForEachListed(ctx, list, metav1.ListOptions{LabelSelector: "owner=helm,name=" + release.Name}, func(item *unstructured.Unstructured) {
+				found, err := decodeHelmRevision(item)
+				if err != nil {
+					unreadable = fmt.Errorf("%s %s/%s: %w", item.GetKind(), item.GetNamespace(), item.GetName(), err)
+					return
+				}
+				isNewer := newest == nil || found.Version > newest.Version
+				if found.Namespace == release.Namespace && isNewer {
+					newest = found
+				}
+			})
+			if err := errors.Join(err, unreadable); err != nil {
+				return nil, err
+			}
+		}
+		if newest != nil {
+			break
+		}
+	}
+	return newest, nil
+}
+
+// decodeHelmRevision decodes a release record, which Helm stores as gzipped JSON in base64. In a Secret, the API
+// server adds a second layer of base64.
+func decodeHelmRevision(item *unstructured.Unstructured) (*helmRevision, error) {
+	text, _, err := unstructured.NestedString(item.Object, "data", "release")
+	if err != nil {
+		return nil, err
+	}
+	stored := []byte(text)
+	if item.GetKind() == "Secret" {
+		if stored, err = base64.StdEncoding.DecodeString(text); err != nil {
+			return nil, err
+		}
+	}
+	packed, err := base64.StdEncoding.DecodeString(string(stored))
+	if err != nil {
+		return nil, err
+	}
+	unpacked, err := gzip.NewReader(bytes.NewReader(packed))
+	if err != nil {
+		return nil, err
+	}
+	found := new(helmRevision)
+	return found, json.NewDecoder(unpacked).Decode(found)
+}

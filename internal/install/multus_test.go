@@ -1,0 +1,225 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/holdfast-ipam/holdfast/internal/network/cniconf"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+)
+
+var servers apitest.Servers
+
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
+
+// node is a node with a pod of the chart's Multus.
+type node struct {
+	multusFileKeeper
+	kubeconfig string
+	admin      *kubernetes.Clientset
+}
+
+func newNode(t *testing.T) *node {
+	t.Helper()
+	apitest.Program(t, "helm")
+	conf, api := t.TempDir(), servers.Config(t)
+	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), multusFileKeeper: newMultusFileKeeper(MultusOptions{
+		API: api, From: t.TempDir(), ConfDir: conf, Kubeconfig: filepath.Join(conf, "multus.d", "multus.kubeconfig"),
+		Namespace: "kube-system", DaemonSet: "holdfast-multus", Account: "holdfast-multus", Node: "a", Log: slog.New(slog.DiscardHandler),
+	})}
+	if err := apitest.WriteKubeconfig(api, n.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
+		t.Fatal(err)
+	}
+	kube, err := kubernetes.NewForConfig(api)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.admin = kube
+	_, err = kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Node}}, metav1.CreateOptions{})
+	if err != nil && !apierrors.IsAlreadyExists(err) {
+		t.Fatal(err)
+	}
+	api.Impersonate.UserName = "system:serviceaccount:kube-system:holdfast-multus-installer"
+	api.Impersonate.Extra = map[string][]string{
+		"authentication.kubernetes.io/node-name": {n.Node}, "authentication.kubernetes.io/node-uid": {"uid"},
+	}
+	// No kubelet runs the jobs for which Helm would wait.
+	n.helm(t, "install", "holdfast", "../../charts/holdfast", "--no-hooks", "--set", "spiderpoolAgent.webhookPort=0")
+	t.Cleanup(func() { n.uninstall(t) })
+	return n
+}
+
+func (n *node) helm(t *testing.T, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), apitest.Program(t, "helm"), append(args, "--namespace", "kube-system")...)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+n.kubeconfig, "HOME="+filepath.Dir(n.kubeconfig))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("helm %q: %v: %s", args, err, out)
+	}
+}
+
+func (n *node) uninstall(t *testing.T) {
+	t.Helper()
+	n.helm(t, "uninstall", "holdfast", "--ignore-not-found")
+}
+
+// has returns a problem unless the node's configurations are these.
+func (n *node) has(t *testing.T, want ...string) {
+	t.Helper()
+	got := []string{}
+	entries, err := os.ReadDir(n.ConfDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if !e.IsDir() {
+			got = append(got, e.Name())
+		}
+	}
+	if diff := cmp.Diff(append([]string{}, want...), got); diff != "" {
+		t.Errorf("-want +got:\n%s", diff)
+	}
+}
+
+func (n *node) updated(t *testing.T) {
+	t.Helper()
+	if err := n.syncFiles(t.Context(), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
+	n := newNode(t)
+	write(t, filepath.Join(n.ConfDir, "00-multus.conf"), "of an earlier installation")
+	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"name":"n","plugins":[{"type":"multus","kubeconfig":%q}]}`, n.Kubeconfig))
+	n.updated(t)
+	n.has(t, "00-multus.conflist")
+	if config, err := clientcmd.BuildConfigFromFlags("", n.Kubeconfig); err != nil || config.BearerToken != n.token || config.Host != n.API.Host {
+		t.Errorf("the plugin's kubeconfig is %+v, %v", config, err)
+	}
+
+	// The pod is replaced: the entry point removes its configuration at its end.
+	if err := os.Remove(filepath.Join(n.From, "00-multus.conflist")); err != nil {
+		t.Fatal(err)
+	}
+	n.updated(t)
+	n.has(t, "00-multus.conflist")
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.has(t, "00-multus.conflist")
+
+	n.uninstall(t)
+	n.Keep = true
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.has(t, "00-multus.conflist")
+	n.Keep = false
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.has(t)
+}
+
+// Installers of service meshes write themselves into the first configuration of the node, behind Multus.
+func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
+	k := newMultusFileKeeper(MultusOptions{From: t.TempDir(), ConfDir: t.TempDir()})
+	path := filepath.Join(k.ConfDir, "00-multus.conflist")
+	write(t, path, `{"name":"n","plugins":[{"type":"multus","kubeconfig":"/old"},{"type":"istio-cni"}]}`)
+	write(t, filepath.Join(k.ConfDir, "00-multus.conf"), `{"name":"n","type":"multus"}`)
+	write(t, filepath.Join(k.From, "00-multus.conf"), `{"name":"n","type":"multus","kubeconfig":"/new"}`)
+	if err := k.writeConf(); err != nil {
+		t.Fatal(err)
+	}
+	content, err := os.ReadFile(path)
+	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != "0.3.1" || len(objectsInJSONArray(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
+		t.Errorf("the configuration is %s, %v", content, err)
+	}
+	if entries, err := os.ReadDir(k.ConfDir); err != nil || len(entries) != 1 {
+		t.Errorf("the runtime has the choice of %v, %v", entries, err)
+	}
+}
+
+// The kubelet would find the node without a network and set it to not ready.
+func TestRemovedConfigurationIsNoticedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := multusFileKeeper{confPath: filepath.Join(t.TempDir(), "00-multus.conf")}
+		write(t, k.confPath, "ours")
+		waits := func(want time.Duration) {
+			t.Helper()
+			if began := time.Now(); !k.waitForNextSync(t.Context()) || time.Since(began) != want {
+				t.Errorf("waited for %s, want %s", time.Since(began), want)
+			}
+		}
+		waits(multusFileSyncPeriod)
+		if err := os.Remove(k.confPath); err != nil {
+			t.Fatal(err)
+		}
+		waits(confExistenceCheckPeriod)
+		write(t, k.confPath+".cilium_bak", "ours")
+		waits(confExistenceCheckPeriod + backoffAfterCiliumRename)
+	})
+}
+
+// The policies of the chart judge the plugin by the node that its token names.
+func TestTokenNamesItsNode(t *testing.T) {
+	n := newNode(t)
+	n.updated(t)
+	config, err := clientcmd.BuildConfigFromFlags("", n.Kubeconfig)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kube, err := kubernetes.NewForConfig(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	self, err := kube.AuthenticationV1().SelfSubjectReviews().Create(t.Context(), &authenticationv1.SelfSubjectReview{}, metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	extra := self.Status.UserInfo.Extra
+	if name, uid := extra["authentication.kubernetes.io/node-name"], extra["authentication.kubernetes.io/node-uid"]; len(name) != 1 || name[0] != n.Node || len(uid) != 1 {
+		t.Errorf("the plugin is %+v", self.Status.UserInfo)
+	}
+}
+
+func TestTokenIsRenewedWhileTheOldOneIsValid(t *testing.T) {
+	n := newNode(t)
+	n.updated(t)
+	first, now := n.token, time.Now()
+	if err := n.syncFiles(t.Context(), now.Add(time.Minute)); err != nil || n.token != first {
+		t.Errorf("another token after a minute, %v", err)
+	}
+	n.uninstall(t)
+	if err := n.syncFiles(t.Context(), n.renewAt); err == nil || n.token != first {
+		t.Errorf("without a new token, want the previous one and an error for the log: %v", err)
+	}
+}
+
+func TestUnreachableServerDoesNotUninstall(t *testing.T) {
+	if gone, err := responseMeansMultusUninstalled(nil, errors.New("connection refused")); gone || err == nil {
+		t.Errorf("gone %v, %v", gone, err)
+	}
+	if gone, err := responseMeansMultusUninstalled([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
+		t.Errorf("gone %v, %v, want that a DaemonSet on its way out is gone", gone, err)
+	}
+}

@@ -1,0 +1,213 @@
+package install
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containernetworking/cni/pkg/invoke"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/cni/nettest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+)
+
+// newStagedNode returns a node on which the entry point has left the real thin plugin and a configuration. The
+// plugin of the default network appends each of its calls to the file that calls returns.
+func newStagedNode(t *testing.T) *node {
+	t.Helper()
+	plugin := apitest.Program(t, "multus")
+	n := newNode(t)
+	n.Plugin, n.MeshBinDir = plugin, t.TempDir()
+	n.multusFileKeeper = newMultusFileKeeper(n.MultusOptions)
+	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "multus-cni-network", "plugins": [
+		{"type": "multus", "kubeconfig": %q, "cniConf": %q, "binDir": %q, "cniDir": %q, "capabilities": {"portMappings": true}, "delegates": [
+			{"cniVersion": "1.0.0", "name": "own", "plugins": [{"type": "own", "capabilities": {"portMappings": true}}]}]}]}`,
+		n.Kubeconfig, n.ConfDir, n.MeshBinDir, n.cacheDir()))
+	writeScript(t, filepath.Join(n.MeshBinDir, "own"), `echo "$CNI_COMMAND $CNI_CONTAINERID $(grep -o 8080)" >>"$0.calls"
+echo '{"cniVersion": "1.0.0", "ips": [{"address": "10.244.0.2/24"}]}'`)
+	return n
+}
+
+func (n *node) cacheDir() string { return filepath.Join(n.MeshBinDir, "cache") }
+
+func (n *node) calls() string { return filepath.Join(n.MeshBinDir, "own.calls") }
+
+func writeScript(t *testing.T, path, script string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// isNotReady synchronizes the node's files, and expects a reason why pods cannot start.
+func (n *node) isNotReady(t *testing.T, reason string) {
+	t.Helper()
+	if err := n.syncFiles(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), reason) {
+		t.Errorf("the state is %v, want %q", err, reason)
+	}
+}
+
+// untilAnswered repeats a call of the thin plugin, which gives up on a busy API server.
+func untilAnswered(call func() error) error {
+	for {
+		if err := call(); err == nil || !strings.Contains(err.Error(), "deadline") {
+			return err
+		}
+	}
+}
+
+func TestMultusIsInstalledOnlyAfterItHasAnswered(t *testing.T) {
+	n := newStagedNode(t)
+	installed := filepath.Join(n.MeshBinDir, "multus")
+	write(t, installed, "of the previous release")
+	n.isNotReady(t, "not been tried")
+
+	n.plugin.Plugin = filepath.Join(t.TempDir(), "multus")
+	writeScript(t, n.plugin.Plugin, "echo broken >&2; exit 1")
+	if _, err := n.plugin.try(t.Context()); err == nil {
+		t.Error("a broken plugin passes")
+	}
+	n.isNotReady(t, "broken")
+	n.has(t)
+	hasContent(t, installed, "of the previous release")
+
+	n.plugin.Plugin = n.Plugin
+	if _, err := n.plugin.try(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.updated(t)
+	n.has(t, "00-multus.conflist")
+	if got, want := apitest.Must[string](t)(checksum(installed)), apitest.Must[string](t)(checksum(n.Plugin)); got != want {
+		t.Error("the node does not have the plugin that was tried")
+	}
+	if _, err := os.Stat(n.calls()); err == nil {
+		t.Error("the trial has called the default network")
+	}
+
+	write(t, installed, "of the next release")
+	n.updated(t)
+	hasContent(t, installed, "of the next release")
+	if err := os.Remove(installed); err != nil {
+		t.Fatal(err)
+	}
+	n.updated(t)
+	apitest.Must[os.FileInfo](t)(os.Stat(installed))
+}
+
+func TestMultusThatLosesItsRightsIsNotReadyAndStaysConfigured(t *testing.T) {
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+	n.updated(t)
+	if err := n.admin.RbacV1().ClusterRoleBindings().Delete(t.Context(), "holdfast-multus", metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	// The API server's authorizer follows with a delay.
+	for ctx := t.Context(); ctx.Err() == nil; {
+		if _, err := n.plugin.try(ctx); err != nil {
+			break
+		}
+	}
+	if err := os.Remove(n.confPath); err != nil {
+		t.Fatal(err)
+	}
+	n.isNotReady(t, "forbidden")
+	n.has(t, "00-multus.conflist")
+}
+
+func TestPluginThatGivesUpOnASlowAPIServerPassesOnlyWithItsRights(t *testing.T) {
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	n.plugin.Plugin = filepath.Join(t.TempDir(), "multus")
+	writeScript(t, n.plugin.Plugin, `echo '{"code": 999, "msg": "Multus: [a/b/c]: error waiting for pod: Get: context deadline exceeded"}'; exit 1`)
+	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+	n.token = "void"
+	if err := n.writeKubeconfig(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.plugin.try(t.Context()); err == nil {
+		t.Error("the trial passes with a token that the API server refuses")
+	}
+}
+
+func TestThickMultusWaitsForItsDaemonAndForThePluginsOfTheDefaultNetwork(t *testing.T) {
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	short := apitest.Must[string](t)(os.MkdirTemp("", "s")) // The path of a socket has at most 107 bytes.
+	t.Cleanup(func() { _ = os.RemoveAll(short) })
+	n.plugin.Daemon = MultusDaemon{SocketDir: short, PluginDirs: t.TempDir()}
+	fails := func(reason string) {
+		t.Helper()
+		if _, err := n.plugin.try(t.Context()); err == nil {
+			t.Errorf("the trial passes, want %q", reason)
+		}
+		n.isNotReady(t, reason)
+		n.has(t)
+	}
+	fails("without shared mounts")
+	socket := filepath.Join(n.plugin.Daemon.SocketDir, "multus.sock")
+	write(t, socket, "")
+	fails("does not listen")
+	if err := os.Remove(socket); err != nil {
+		t.Fatal(err)
+	}
+	defer apitest.Must[net.Listener](t)(net.Listen("unix", socket)).Close()
+	fails("does not find the plugin own of the default network. Add its directory to multus.multusCNI.daemon.pluginHostPaths")
+	n.plugin.Daemon.PluginDirs += "," + n.MeshBinDir
+	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+}
+
+func TestDELIsRepeatedOnlyForASandboxThatIsGone(t *testing.T) {
+	sandbox := nettest.New(t)
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	request := apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+	n.plugin.Daemon = MultusDaemon{CacheDir: n.cacheDir(), NetnsDir: t.TempDir()}
+	request["runtimeConfig"] = map[string]any{"portMappings": []any{map[string]any{"hostPort": 8080, "containerPort": 80, "protocol": "tcp"}}}
+	netns := func(name string) string { return filepath.Join(n.plugin.Daemon.NetnsDir, name) }
+	paths := map[string]string{"gone": netns("gone"), "running": netns("running"), "device": netns("device"), "elsewhere": filepath.Join(t.TempDir(), "other")}
+	for name, path := range paths {
+		if err := os.Symlink(sandbox.Path, path); err != nil {
+			t.Fatal(err)
+		}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+		apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
+		args := invoke.Args{Command: "ADD", ContainerID: name, NetNS: path, IfName: "eth0", PluginArgs: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", name}}}
+		if err := untilAnswered(func() error { return n.plugin.call(t.Context(), request, args) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(os.Remove(paths["gone"]), os.Remove(paths["device"])); err != nil {
+		t.Fatal(err)
+	}
+	write(t, filepath.Join(n.cacheDir(), "device"), `[{"deviceID": "0000:3b:02.1"}]`)
+	write(t, n.calls(), "")
+	delete(request, "runtimeConfig")
+	for range 2 {
+		n.plugin.repeatDroppedDELs(t.Context(), request)
+	}
+	hasContent(t, n.calls(), "DEL gone 8080\n")
+}
+
+func TestProbeFailsWithTheReason(t *testing.T) {
+	state := multusState{path: filepath.Join(t.TempDir(), "state"), log: slog.New(slog.DiscardHandler)}
+	if err := CheckMultusReady(state.path); err == nil {
+		t.Error("Multus is ready without a state")
+	}
+	state.report(nil)
+	if err := CheckMultusReady(state.path); err != nil {
+		t.Error(err)
+	}
+	state.report(os.ErrClosed)
+	if err := CheckMultusReady(state.path); err == nil || err.Error() != os.ErrClosed.Error() {
+		t.Errorf("the probe says %v", err)
+	}
+}

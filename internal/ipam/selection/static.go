@@ -1,0 +1,324 @@
+package selection
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// AddressesAnnotation is the pod annotation that sets static addresses for its interfaces:
+// {"eth0":["10.6.0.11"],"net1":["10.7.0.11","fd07::11"]}. The pods of a StatefulSet, and of other owners
+// whose pods have ordinals, get the addresses in order: the pod with ordinal 0 gets the first address of each
+// IP version, and so on.
+const AddressesAnnotation = "holdfast.dev/addresses"
+
+const exampleAddresses = `{"eth0":["10.6.0.11"]}`
+
+// StaticAddress is a static address: the pod requests this exact address instead of any address of a pool.
+type StaticAddress struct {
+	Addr netip.Addr
+	// From is where the address is named, such as "annotation holdfast.dev/addresses of the pod".
+	From string
+	// Binding is set if this address overrides an address that was kept from an earlier pod. For example, a
+	// StatefulSet's pod then releases the address that was pinned to its name.
+	Binding bool
+}
+
+// OverrideKeptAddresses reports whether the static addresses of an interface replace those that are kept for it.
+func OverrideKeptAddresses(pod *Pod, static []StaticAddress) bool {
+	return !pod.isMigratingGuest() && slices.ContainsFunc(static, func(s StaticAddress) bool { return s.Binding })
+}
+
+func (c *StaticAddress) ipVersion() int64 { return IPVersionOf(c.Addr) }
+
+// IPVersionOf returns 4 or 6, as in a pool's spec.ipVersion.
+func IPVersionOf(addr netip.Addr) int64 {
+	if addr.Is4() {
+		return 4
+	}
+	return 6
+}
+
+// Choices returns the static addresses of the interface, at most one for each IP version. For each version,
+// the first of these sources that has an address wins: the interface's IPAMClaim, the pod's
+// [AddressesAnnotation], the key "ips" of the interface's network in the Multus annotations, and the
+// runtime's request ([Input.Addresses]).
+func (in *Input) Choices() ([]StaticAddress, error) {
+	in = in.withDecodedPod()
+	var all []StaticAddress
+	for _, ask := range []func() ([]StaticAddress, error){in.addressesFromIPAMClaim, in.addressesFromAnnotation, in.addressesFromMultus, in.addressesFromRuntime} {
+		choices, err := ask()
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range choices {
+			if !slices.ContainsFunc(all, func(o StaticAddress) bool { return o.ipVersion() == c.ipVersion() }) {
+				all = append(all, c)
+			}
+		}
+	}
+	return all, nil
+}
+
+// addressesFromAnnotation returns the static addresses that the pod's [AddressesAnnotation] sets for the
+// interface.
+func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
+	from := describePodAnnotation(AddressesAnnotation)
+	byInterface, err := in.Decoded.staticAddresses.value, in.Decoded.staticAddresses.err
+	if err != nil || byInterface == nil {
+		return nil, err
+	}
+	var own []netip.Addr
+	interfaces, unknown := in.Decoded.Interfaces()
+	checksNames := unknown == nil && !in.Decoded.mayHaveOutdatedAnnotations()
+	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
+		if checksNames && in.Decoded.findInterface(interfaces, name) < 0 {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.vmInterfaceNamingHint())}
+		}
+		if in.Decoded.refersToInterface(name, in.Interface) {
+			own = append(own, byInterface[name]...)
+		}
+	}
+	var choices []StaticAddress
+	for _, version := range []int64{4, 6} {
+		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return IPVersionOf(a) != version })
+		addr, reason := addressForOrdinal(in.Pod, of)
+		if reason != "" {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}
+		}
+		if addr.IsValid() && !in.isAddressOfFormerNetwork(addr) {
+			choices = append(choices, StaticAddress{Addr: addr, From: from, Binding: true})
+		}
+	}
+	return choices, nil
+}
+
+// ParseAddressesAnnotation validates [AddressesAnnotation] in the annotations of a pod or pod template, and
+// returns all addresses that it lists.
+func ParseAddressesAnnotation(annotations map[string]string) ([]netip.Addr, error) {
+	byInterface, err := addressesByInterface(annotations, "annotation "+AddressesAnnotation)
+	var all []netip.Addr
+	for _, ifname := range slices.Sorted(maps.Keys(byInterface)) {
+		all = append(all, byInterface[ifname]...)
+	}
+	return all, err
+}
+
+// addressesByInterface parses [AddressesAnnotation]. It returns nil if the annotation is absent.
+func addressesByInterface(annotations map[string]string, source string) (map[string][]netip.Addr, error) {
+	text, ok := annotations[AddressesAnnotation]
+	if !ok {
+		return nil, nil
+	}
+	var value map[string][]string
+	if err := decodeAnnotation(source, text, exampleAddresses, &value); err != nil {
+		return nil, err
+	}
+	if err := bounded.Check(len(value), bounded.Interfaces, "interfaces"); err != nil {
+		return nil, limitError(source, err)
+	}
+	all := map[string][]netip.Addr{}
+	seen := map[netip.Addr]bool{}
+	for _, ifname := range slices.Sorted(maps.Keys(value)) {
+		for _, text := range value[ifname] {
+			addr, err := parseAddress(text)
+			if err == nil && seen[addr] {
+				err = fmt.Errorf("it names %s twice", addr)
+			}
+			if err != nil {
+				return nil, &InputError{Where: source, Reason: err.Error()}
+			}
+			seen[addr] = true
+			all[ifname] = append(all[ifname], addr)
+		}
+	}
+	if len(seen) == 0 {
+		return nil, &InputError{Where: source, Reason: "it names no address: want " + exampleAddresses}
+	}
+	return all, nil
+}
+
+// addressForOrdinal picks the pod's address from a list of addresses of one IP version, by the pod's ordinal.
+// It returns the zero Addr for an empty list, and a reason if the list has no address for this pod.
+func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, reason string) {
+	if len(list) == 0 {
+		return netip.Addr{}, ""
+	}
+	// A Kubernetes operator may annotate each of its pods with a single address. That address applies
+	// whatever the pod's ordinal is.
+	ordinal, ok := identity.Ordinal(pod)
+	ofStatefulSet := ok && identity.IsOfAnyStatefulSet(pod)
+	picksFromList := ok && len(list) > 1
+	if ofStatefulSet || picksFromList {
+		if int(ordinal) >= len(list) {
+			return netip.Addr{}, fmt.Sprintf("ordinal %d needs number %d: add addresses", ordinal, int(ordinal)+1)
+		}
+		return list[ordinal], ""
+	}
+	if len(list) > 1 {
+		return netip.Addr{}, "only pods whose names end with an ordinal have an order, as those of a StatefulSet do: name one address, or make a pool of these and name that"
+	}
+	return list[0], ""
+}
+
+// parseAddress parses an address. A prefix length is accepted and ignored, because the pool's prefix length
+// applies.
+func parseAddress(text string) (netip.Addr, error) {
+	text = strings.TrimSpace(text)
+	addr, err := netip.ParseAddr(text)
+	if prefix, other := netip.ParsePrefix(text); other == nil {
+		addr, err = prefix.Addr(), nil
+	}
+	if err != nil || addr.Zone() != "" || addr.Is4In6() {
+		return netip.Addr{}, fmt.Errorf("%s is no address: want one like 10.6.0.11", quoteName(text))
+	}
+	return addr, nil
+}
+
+// addressesFromMultus returns the static addresses under the key "ips" of the interface's network in the
+// Multus annotations. Parse errors are ignored, because Multus rejects such an annotation before it calls
+// IPAM.
+func (in *Input) addressesFromMultus() ([]StaticAddress, error) {
+	key, networks := defaultNetworkAnnotation, in.Decoded.defaultNetwork.value
+	if in.Interface != firstInterface {
+		key, networks = networksAnnotation, nil
+		for _, n := range in.Decoded.secondaryNetworks.value {
+			if n.Interface == in.Interface && len(networks) < 2 { // A second one is enough to show that it is ambiguous.
+				networks = append(networks, n)
+			}
+		}
+	}
+	var texts []string
+	if len(networks) != 1 || bounded.JSON(networks[0].IPs, &texts) != nil {
+		return nil, nil
+	}
+	return parseStaticAddresses("ips in "+describePodAnnotation(key), texts)
+}
+
+// parseStaticAddresses parses a list with at most one address of each IP version.
+func parseStaticAddresses(source string, texts []string) ([]StaticAddress, error) {
+	var addrs []netip.Addr
+	for _, text := range texts {
+		addr, err := parseAddress(text)
+		if err != nil {
+			return nil, &InputError{Where: source, Reason: err.Error()}
+		}
+		addrs = append(addrs, addr)
+	}
+	return toStaticAddressPerIPVersion(source, addrs)
+}
+
+// HasRuntimeAddresses reports whether the runtime passes static addresses to the plugin. in.Decoded must be set.
+func HasRuntimeAddresses(in *Input) bool {
+	ofMultus, _ := in.addressesFromMultus()
+	return len(ofMultus)+len(in.Addresses) > 0
+}
+
+// addressesFromRuntime returns the static addresses in the runtime's CNI request.
+func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
+	if static := in.Config.Ranges.Static(); len(static) > 0 {
+		return toStaticAddressPerIPVersion(`"addresses" in the network's "ipam"`, static)
+	}
+	return toStaticAddressPerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
+}
+
+// toStaticAddressPerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
+// version.
+func toStaticAddressPerIPVersion(source string, addrs []netip.Addr) ([]StaticAddress, error) {
+	var choices []StaticAddress
+	for _, addr := range addrs {
+		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.ipVersion() == IPVersionOf(addr) }) {
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf(
+				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", IPVersionOf(addr), AddressesAnnotation)}
+		}
+		choices = append(choices, StaticAddress{Addr: addr, From: source})
+	}
+	return choices, nil
+}
+
+// poolsForStaticAddress returns the usable pools that contain a static address. If the pod itself names pools
+// for the IP version, only these are searched; otherwise all pools are.
+func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+	version := c.ipVersion()
+	if !in.isIPVersionEnabled(version) {
+		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
+	}
+	fitting, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(pool *v2beta1.SpiderIPPool) bool {
+		return pool.Spec.Has(c.Addr) && in.staticAddressRefusal(pool, c) == ""
+	})
+	if err != nil || len(fitting) > 0 {
+		return fitting, err
+	}
+	if in.reservationReason(c.Addr) != "" {
+		return nil, fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr)
+	}
+	all, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(*v2beta1.SpiderIPPool) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	var with, without []PoolRefusal
+	for _, pool := range all {
+		switch reason, has := in.staticAddressRefusal(pool, c), pool.Spec.Has(c.Addr); {
+		case has && reason != "":
+			with = append(with, PoolRefusal{Pool: pool.Name, Reason: "has it and " + reason})
+		case !has && reason == "":
+			without = append(without, PoolRefusal{Pool: pool.Name, Reason: "does not have it"})
+		}
+	}
+	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
+	if refused := slices.Concat(with, without); len(refused) > 0 {
+		reason += ": " + FormatRefusals(refused)
+	}
+	cure := "add it to spec.ips of a pool"
+	if len(with) > 0 {
+		cure = "correct that"
+	}
+	return nil, &InputError{Where: c.From, Reason: reason + ": " + cure + ", or choose another address"}
+}
+
+// staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
+// It does not check that the pool contains the address.
+func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *StaticAddress) string {
+	if !pool.Spec.Has(c.Addr) {
+		return in.poolRefusalReason(pool, c.ipVersion())
+	}
+	return MayHave(in, New, pool, c.Addr)
+}
+
+// candidatePoolsForStaticAddress returns the pools to search for a static address, limited to those for which
+// keep returns true. If the pod itself names pools of the IP version, only these are candidates. Otherwise
+// all pools of the version are candidates, and the pools in namesOfVersion come first.
+func (in *Input) candidatePoolsForStaticAddress(named poolNameList, version int64, namesOfVersion []string,
+	keep func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
+	if named.namedByPod && len(namesOfVersion) > 0 {
+		pools, err := in.resolvePoolNames(named.source, version, namesOfVersion)
+		return slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return !keep(p) }), err
+	}
+	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return !keep(p) || p.Spec.Family() != version })
+	place := func(p *v2beta1.SpiderIPPool) int {
+		if i := slices.Index(namesOfVersion, p.Name); i >= 0 {
+			return i
+		}
+		return len(namesOfVersion)
+	}
+	slices.SortFunc(all, func(x, y *v2beta1.SpiderIPPool) int {
+		return cmp.Or(cmp.Compare(place(x), place(y)), strings.Compare(x.Name, y.Name))
+	})
+	return all, nil
+}
+
+// canProceedWithoutNamedPool reports whether err is an [ErrNoPoolNamed] that can be ignored, because a static
+// address determines its own pool.
+func canProceedWithoutNamedPool(err error, choices []StaticAddress) bool {
+	return errors.Is(err, ErrNoPoolNamed) && len(choices) > 0
+}

@@ -1,0 +1,145 @@
+package manager
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+)
+
+const (
+	// webhookRetryDelay is the delay before the webhook server is restarted after a failure, for example when
+	// another process uses the port.
+	webhookRetryDelay = 30 * time.Second
+	// webhookTimeout limits the time to read a request and to write its response. It exceeds the time that
+	// the API server waits for the response, which the chart's webhook configurations set.
+	webhookTimeout = 30 * time.Second
+	// firstCertificateCheckDelay is the delay between the webhook's start and the first check of its certificate's
+	// expiry. By then the certificate should exist.
+	firstCertificateCheckDelay = 10 * time.Minute
+	// certificateCheckInterval is how often the expiry of the webhook's certificate is checked after the
+	// first check.
+	certificateCheckInterval = 24 * time.Hour
+	// certificateExpiryWarningPeriod is how long before the certificate expires the controller begins to log
+	// warnings.
+	certificateExpiryWarningPeriod = 90 * 24 * time.Hour
+)
+
+type webhookServerKey struct{}
+
+// WithWebhookServer returns a context in which a controller passes its webhook to serve, and opens no socket for it.
+// serve returns when its context ends.
+func WithWebhookServer(ctx context.Context, serve func(context.Context, http.Handler) error) context.Context {
+	return context.WithValue(ctx, webhookServerKey{}, serve)
+}
+
+// Webhook serves the admission webhook until ctx ends. No pod start depends on it, so errors
+// are logged and the controller goes on.
+func (c *Controller) Webhook(ctx context.Context) error {
+	if c.options.WebhookAddress == "" {
+		return nil
+	}
+	keeper, err := admission.NewCertificateKeeper(c.Kube, c.options.Namespace)
+	if err != nil {
+		return err
+	}
+	c.Metrics.RegisterCertificateExpiry(keeper.End)
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
+	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
+	affinityReader := c.affinityReader()
+	keeping.Go(func() { affinityReader.Run(ctx) })
+	for ctx.Err() == nil {
+		err := c.serveWebhook(ctx, keeper, affinityReader)
+		if err == nil {
+			continue
+		}
+		c.Log.Warn("the webhook is not served on this node", "err", err)
+		clock.Sleep(ctx, webhookRetryDelay, nil)
+	}
+	return nil
+}
+
+// renewCertificate is the duty of a controller inside an agent, for which no job of the chart renews the certificate.
+func (c *Controller) renewCertificate(_ context.Context, t reconcile.Term) reconcile.Duty {
+	renew := func(ctx context.Context) { admission.RenewCertificatePeriodically(ctx, c.Kube, c.Namespace, t.Log) }
+	return reconcile.Duty{Work: []reconcile.Loop{renew}}
+}
+
+// warnAboutCertificateExpiry logs warnings while the webhook's certificate is missing or expires soon.
+func (c *Controller) warnAboutCertificateExpiry(ctx context.Context, keeper *admission.CertificateKeeper) {
+	for pause := firstCertificateCheckDelay; clock.Sleep(ctx, pause, nil); pause = certificateCheckInterval {
+		if err := checkCertificateExpiry(keeper.End(), c.Now()); err != nil {
+			c.Log.Warn("the webhook's certificate", "err", err)
+		}
+	}
+}
+
+// checkCertificateExpiry returns an error if the webhook's certificate is missing or has to be replaced soon.
+// notAfter is the certificate's expiry time, or zero if there is no certificate.
+func checkCertificateExpiry(notAfter, now time.Time) error {
+	switch {
+	case notAfter.IsZero():
+		return errors.New("there is none, so API servers accept every pool: helm upgrade makes one")
+	case now.After(notAfter.Add(-certificateExpiryWarningPeriod)):
+		return fmt.Errorf("it ends at %s: helm upgrade renews it", notAfter.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// newAffinityReader returns the reader with which the webhook computes the node affinity of new pods.
+func (c *Controller) newAffinityReader() *admission.AffinityReader {
+	conf := &c.config
+	settings := affinity.Settings{Keeping: conf.Identities(), AgentSettings: why.AgentSettings{
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, PoolChange: conf.StatefulSetPoolChange, RoutedNetwork: conf.RoutedNetwork,
+		ClusterNetwork: conf.ClusterNetwork, SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
+	}}
+	return admission.NewAffinityReader(c.Cluster, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+		rendered, err := multus.Render(smc)
+		return rendered.Config, err
+	})
+}
+
+func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, affinityReader *admission.AffinityReader) error {
+	handler := admission.NewHandler(admission.Config{
+		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
+		Render: func(smc *v2beta1.SpiderMultusConfig) error {
+			_, err := multus.Render(smc)
+			return err
+		},
+		Allow: func(smc *v2beta1.SpiderMultusConfig) error {
+			return multus.CheckNamespaceMayChangeNodes(smc, c.config.PluginNamespaces)
+		},
+		SharedNamespaces: c.config.SharedNamespaces,
+		WarnAboutPolicy:  netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn,
+	})
+	if serve, ok := ctx.Value(webhookServerKey{}).(func(context.Context, http.Handler) error); ok {
+		return serve(ctx, handler)
+	}
+	l, err := net.Listen("tcp", c.options.WebhookAddress)
+	if err != nil {
+		return fmt.Errorf("listen for the webhook: %w", err)
+	}
+	return daemon.RunServer(ctx, &http.Server{
+		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
+		BaseContext: func(net.Listener) context.Context { return context.WithoutCancel(ctx) }, // Requests get the guard against panics.
+		// Failed handshakes are normal. They come from port scanners, and from API servers that do not trust
+		// a new certificate yet.
+		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
+	}, keeper.Listen(l))
+}
