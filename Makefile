@@ -76,7 +76,7 @@ verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated fil
 # others, so more packages and tests than cores run.
 GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@$${run:-}.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./internal/manager ./agent ./cmd/... ./agent/node ./internal/jobs/... ./internal/testing/apitest
+LONGEST = ./internal/manager ./agent ./cmd/... ./agent/node ./internal/install ./internal/feature/takeover ./internal/testing/apitest
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)

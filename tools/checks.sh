@@ -38,12 +38,35 @@ check_imports() {
   forbid ./cmd/holdfast-cni '^(net/http|crypto/tls)$' 'it is more than a quarter of the time a plugin takes: see cni/http.go'
   forbid ./lease/... "$kubernetes|^$MODULE/(cni|crds|agent)(/|$)" 'the protocol knows no Kubernetes'
   forbid ./crds/... "^$MODULE/(cni|lease|agent)(/|$)" 'the API types know nothing of who uses them'
-  forbid ./cmd/holdfast-agent "^$MODULE/(agent$|internal/(controller|jobs)(/|$))" 'every node has an agent, and needs no controller and no job'
+  forbid ./cmd/holdfast-agent "^$MODULE/(agent$|internal/(controller|manager|install|feature/takeover)(/|$))" 'every node has an agent, and needs no controller and no job'
   forbid ./cmd/holdfast-agent '^(text|html)/template$' 'a program with templates keeps every method of every type, which is a third of an agent'"'"'s memory'
   forbid ./cmd/holdfast-agent '^k8s.io/client-go/kubernetes(/|$)' 'the clientset has the types of every kind there is, a quarter of an agent: use internal/kube'
   forbid ./cmd/holdfast-agent '^(github.com/spf13/cobra|k8s.io/cli-runtime)(/|$)' 'they are for the operator'"'"'s machine'
   forbid ./internal/... "^$MODULE/agent(/|$)" 'agent/ has what runs in the agent alone, and internal/ is the layer below it'
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
+}
+
+# The folders of internal/, lowest first. Each may import only those before it. The agent ranks with the controller.
+LAYERS=(base kube ipam network diagnose controller feature install manager testing)
+UPWARD=tools/upward-imports.txt
+
+upward_imports() {
+  go list -f '{{range .Imports}}{{$.ImportPath}} {{.}}{{println}}{{end}}' ./internal/... ./agent/{node,journal,internal}/... |
+    sed "s#$MODULE/##g" | awk -v layers="${LAYERS[*]}" '
+      BEGIN { for (i = split(layers, names, " "); i > 0; i--) rank[names[i]] = i }
+      { split($1, from, "/"); split($2, to, "/") }
+      to[1] == "internal" && rank[to[2]] > rank[from[1] == "agent" ? "controller" : from[2]]' | LC_ALL=C sort
+}
+
+check_layers() {
+  local entry found
+  for entry in internal/*; do
+    [[ " ${LAYERS[*]} " == *" ${entry#*/} "* && -f $entry/doc.go ]] || echo "$entry is no layer with a doc.go: move it into one"
+  done
+  found=$(upward_imports) || return
+  diff <(grep -v '^#' "$UPWARD") <(grep . <<<"$found") |
+    sed -nE "s#^> (.*) (.*)#\1 imports \2, which is in a higher layer#p; s#^< (.*)#remove the line \"\1\" from $UPWARD#p"
+  return 0
 }
 
 # The release builds the kubectl plugin for macOS, which takes minutes. This check compiles it for this system, but

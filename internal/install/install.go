@@ -1,5 +1,3 @@
-// Package install copies the CNI plugins and a configuration list to the directories of a
-// node's container runtime.
 package install
 
 import (

@@ -1,6 +1,3 @@
-// Package kube provides typed clients for the Kubernetes kinds that an agent uses, and for Multus'
-// NetworkAttachmentDefinition. It replaces client-go's clientset, which links the types of all kinds and
-// would take a quarter of an agent's memory.
 package kube
 
 import (

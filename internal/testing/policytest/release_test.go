@@ -16,7 +16,7 @@ import (
 // releasedObjects decodes a list that the agents of a release have written.
 func releasedObjects(t *testing.T, release, name string, into any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "kube", "cluster", "testdata", release, name))
+	text, err := os.ReadFile(filepath.Join("..", "..", "kube", "cluster", "testdata", release, name))
 	if err == nil {
 		err = yaml.Unmarshal(text, into)
 	}

@@ -1,0 +1,10 @@
+// Package ipam is the layer of the rules that agent, controller and kubectl plugin have to agree on. Each question has
+// one package. The protocol by which nodes share addresses is below them, in package lease. It may import base and kube.
+//
+//	selection   which pools and addresses may a pod have?
+//	ipamkeys    which addresses do the keys of a former IPAM allow?
+//	holder      who has an address, by pins, endpoints and pods?
+//	keep        is a pinned address still kept?
+//	survey      which addresses did pods have before a pool's first use?
+//	assignment  which pod had an address at what time?
+package ipam
