@@ -630,12 +630,18 @@ func (h *sim) held() string {
 	return s.String()
 }
 
+// sendDels sends the DELs that are due. Those for a node without an agent wait.
 func (h *sim) sendDels() {
+	var waiting []simDel
 	for _, d := range h.dels {
+		if a := d.node.agent; a == nil || !a.serving {
+			waiting = append(waiting, d)
+			continue
+		}
 		h.del(d.node.agent, d)
 		h.drain()
 	}
-	h.dels = nil
+	h.dels = waiting
 }
 
 func (h *sim) lookAfterPods() {

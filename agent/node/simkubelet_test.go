@@ -267,9 +267,6 @@ func (h *sim) deliver(i int) {
 }
 
 func (h *sim) del(a *simAgent, d simDel) {
-	if a == nil && h.failed {
-		return // [sim.drain] has ended the agents
-	}
 	q := &cni.DelRequest{Attachment: d.request.Attachment}
 	var op *simOp
 	op = h.begin(a.process, "DEL "+q.ContainerID+" "+q.Interface, func(ctx context.Context) error {
