@@ -310,7 +310,8 @@ func (h *sim) addAgain() {
 	}
 	s, ifname := p.sandbox, p.interfaces[h.random.IntN(len(p.interfaces))]
 	h.count("ADD repeated")
-	trusted := p.node.agent.lessee.Ready() == nil
+	// The agent of a later Node has to take the address over.
+	trusted := p.node.agent.lessee.Ready() == nil && s.nodeUID == p.node.agent.node.UID
 	var mine *simOp
 	op := h.add(p, withNetns(p.node.agent, h.request(p, s.container, ifname)), func(got *cni.AddResult, err error) {
 		if p.adding == mine {
