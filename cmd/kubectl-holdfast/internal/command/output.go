@@ -84,9 +84,10 @@ func (s *cliSession) printsTable() bool { return s.output == "" || s.output == "
 // fitsTerminal reports whether a person reads the default output. All other output is for scripts too, and has no colour.
 func (s *cliSession) fitsTerminal() bool { return s.out.IsTerminal && s.output == "" && !s.noHeaders }
 
-// withProgress shows the steps of long work, unless the log of requests shows them.
+// withProgress shows the steps of long work on a terminal, unless the log of requests shows them. Scripts may take any
+// other line on the standard error for a problem.
 func (s *cliSession) withProgress(work func(step func(text string))) {
-	if s.verbosity > 0 {
+	if !s.errOut.IsTerminal || s.verbosity > 0 {
 		work(func(string) {})
 	} else {
 		s.errOut.Progress(work)

@@ -79,7 +79,9 @@ func (s *cliSession) showOverview(ctx context.Context, r *reader.Reader) error {
 	if s.noHeaders || unread != nil {
 		return nil
 	}
-	fmt.Fprintln(s.out)
+	if len(summaries) > 0 {
+		fmt.Fprintln(s.out)
+	}
 	if len(waiting) == 0 {
 		s.out.Line("No pod waits for its network.")
 		return nil

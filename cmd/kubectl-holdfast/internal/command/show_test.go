@@ -107,7 +107,7 @@ func TestShowIsForProgramsToo(t *testing.T) {
 func TestBadInputGetsOneSentence(t *testing.T) {
 	c := newCluster(t, "bad")
 	for _, test := range []struct{ line, says string }{
-		{"show", "type for example kubectl holdfast show 10.6.168.101"},
+		{"show pool/a --count -1", "type a number up to"},
 		{"show 10.6.0.1 10.6.0.2", "too many"},
 		{"show 10.6.0.256", "is no address"},
 		{"show 10.99.0.1", "is in no pool"},

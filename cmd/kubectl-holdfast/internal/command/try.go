@@ -93,7 +93,8 @@ func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector str
 	if plan.IsInterfaceGuessed && plan.Interface == trial.FirstInterface {
 		s.errOut.Wrap("", 2, "If your pods will have it as a second interface, add --interface net1.")
 	}
-	s.withProgress(func(step func(string)) { report, err = trial.Run(ctx, r, plan, step) })
+	// A trial can take minutes, and has just said that it begins, so a log gets its steps too.
+	s.errOut.Progress(func(step func(string)) { report, err = trial.Run(ctx, r, plan, step) })
 	return report, err
 }
 
