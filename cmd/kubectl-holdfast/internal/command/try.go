@@ -116,6 +116,12 @@ func (s *cliSession) printTrial(report *trial.Report) error {
 		a.names = append(a.names, "node/"+row.Node)
 		a.rows = append(a.rows, []string{row.Node, row.Link, address, string(row.Gateway), string(row.OtherNode), string(row.OwnNode), string(row.Service), largest})
 	}
+	if s.fitsTerminal() { // The last columns may not fit, and the verdicts matter more than link and address.
+		a.columns = slices.Concat(a.columns[:1], a.columns[3:], a.columns[1:3])
+		for i, row := range a.rows {
+			a.rows[i] = slices.Concat(row[:1], row[3:], row[1:3])
+		}
+	}
 	if err := s.printInOutputFormat(a); err != nil || !s.printsTable() {
 		return err
 	}

@@ -59,6 +59,12 @@ func TestLineIsBrokenOnlyOnATerminal(t *testing.T) {
 	}
 }
 
+func TestRangeIsBrokenBetweenItsAddresses(t *testing.T) {
+	if got := printed(25, func(s *Screen) { s.Wrap("", 0, "10.244.0.16-10.244.255.239") }); got != "10.244.0.16-\n10.244.255.239\n" {
+		t.Errorf("the terminal gets %q", got)
+	}
+}
+
 func TestHelpKeepsItsColumnsAndItsExamples(t *testing.T) {
 	const example = "  kubectl holdfast try lan --pool databases --node worker-1\n"
 	got := printed(40, func(s *Screen) {

@@ -36,7 +36,7 @@ func (s *Screen) wrap(prefix Span, indent int, text string) {
 }
 
 // breakLines returns at least one line. The first has room for first columns, and the others for further. A word that fits
-// on no line is broken too.
+// on no line is broken too, if possible after a dash, so that the addresses of a range stay whole.
 func breakLines(text string, first, further int) (lines []string) {
 	line, room := "", first
 	end := func() { lines, line, room = append(lines, line), "", further }
@@ -47,11 +47,16 @@ func breakLines(text string, first, further int) (lines []string) {
 		} else if line != "" {
 			line, room = line+" ", room-1
 		}
-		for letters := uniseg.NewGraphemes(word); letters.Next(); {
-			if letters.Width() > room {
+		for piece := range strings.SplitAfterSeq(word, "-") {
+			if line != "" && uniseg.StringWidth(piece) > room {
 				end()
 			}
-			line, room = line+letters.Str(), room-letters.Width()
+			for letters := uniseg.NewGraphemes(piece); letters.Next(); {
+				if letters.Width() > room {
+					end()
+				}
+				line, room = line+letters.Str(), room-letters.Width()
+			}
 		}
 	}
 	return append(lines, line)
