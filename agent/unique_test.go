@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -100,8 +101,8 @@ func telling(prefix string, addrs ...netip.Addr) annotations {
 func (r *scene) adoptedPool() {
 	annotated, claimed, own := r.addr(0, 1), r.addr(0, 2), r.addr(0, 3)
 	r.runs(r.pod(r.node("one"), r.tenant, "forged", telling("net", annotated)), r.ofAnotherIPAM())
-	web := &application.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: r.victim, Name: "web"}}
-	pool := application.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
+	web := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: r.victim, Name: "web"}}
+	pool := subnetdemand.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.NamespaceName = "adopted", nil
 	pool.Spec.Subnet, pool.Spec.IPs = r.addr(0, 0).String()+"/24", v2beta1.Ranges{annotated.String() + "-" + own.String()}
 	r.did(r.store.Kinds().IPPools().Create(r.Context(), pool, metav1.CreateOptions{}))

@@ -23,7 +23,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // subnet creates a SpiderSubnet, and returns its name in the cluster. At the end of the scenario, the subnet must

@@ -9,8 +9,8 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -117,7 +117,7 @@ func (w *addressWait) isOverdue(ctx context.Context) bool {
 func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure error) error {
 	exhausted, isExhausted := errors.AsType[*lease.ExhaustedError](failure)
 	taken, isTaken := errors.AsType[*lease.TakenError](failure)
-	_, lacksPool := errors.AsType[*selection.AwaitedPoolError](failure)
+	lacksPool := errors.Is(failure, selection.ErrPoolAwaited)
 	_, lacksEarlier := errors.AsType[*notInPoolYetError](failure)
 	isEmpty := isExhausted && !anyPoolHasAddresses(exhausted.Pools, x.request.Families)
 	helps := false

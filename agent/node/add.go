@@ -9,9 +9,11 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -104,7 +106,7 @@ func (a *Agent) setProbesInResult(pod *selection.Pod, entries []lease.Entry, res
 // checked is the cached pod if it has already passed [Agent.checkPodMayUseNetwork], and otherwise nil.
 func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest, checked *selection.Pod) (*selection.Pod, error) {
 	// These names are stored with each address. Kubernetes limits the profile that names the network of a NIC.
-	if err := bounded.Check(max(len(q.Network), len(q.Link)), bounded.NameBytes, "bytes"); err != nil && !dranet.IsDRAInterfaceName(q.Interface) {
+	if err := bounded.Check(max(len(q.Network), len(q.Link)), bounded.NameBytes, "bytes"); err != nil && !dra.IsInterface(q.Interface) {
 		return nil, invalidConfigError(fmt.Errorf("the name of the network or of its link is too long: %w", err))
 	}
 	// Until the informers have synced, every pool would seem to be missing.
@@ -136,7 +138,7 @@ func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *c
 	ipamClaim, err := a.ipamClaims.ofInterface(ctx, pod, q)
 	return selection.Input{
 		Pod: pod.Object, Decoded: pod, Namespace: namespace, Node: node, Interface: q.Interface,
-		Pools:       a.pools,
+		Pools: a.pools, Sources: feature.PoolSources(),
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace, NoAutomaticPools: !a.config.Subnets.MakesPools(),
@@ -164,7 +166,7 @@ func (x *addition) selectPools() (selection.SelectedPools, error) {
 		choose = selection.SelectByVersion
 	}
 	selected, err := choose(x.in)
-	if _, isAwaited := errors.AsType[*selection.AwaitedPoolError](err); isAwaited {
+	if errors.Is(err, selection.ErrPoolAwaited) {
 		return selection.SelectedPools{}, err
 	}
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // The controller creates or enlarges an application's automatic pool while its pods are being scheduled. A CNI ADD
@@ -28,7 +28,7 @@ func (p *poolCache) OfApplication(id application.ID) []*v2beta1.SpiderIPPool {
 func (w *addressWait) awaitAutomaticPool(ctx context.Context, x *addition) bool {
 	for w.hasTime(ctx, x) && clock.Sleep(ctx, automaticPoolPollInterval, nil) {
 		_, err := selection.Select(x.in)
-		_, isMissing := errors.AsType[*selection.AwaitedPoolError](err)
+		isMissing := errors.Is(err, selection.ErrPoolAwaited)
 		if x.poolsErr != nil && !isMissing {
 			w.end() // The wait for an address of the pool begins only now.
 			return true

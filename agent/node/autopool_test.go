@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
-
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -52,7 +52,7 @@ func TestAddGoesOnAsSoonAsItsAutomaticPoolIsThereOrHasGrown(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pool := application.NewPool(&application.Workload{
+	pool := subnetdemand.NewPool(&subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "ReplicaSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "automatic"},
 	}, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "automatic", "10.139.0.0/16", v2beta1.Ranges{"10.139.0.1"}

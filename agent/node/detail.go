@@ -9,10 +9,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -167,7 +167,7 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
 // returns nil if owner is the pod's first interface or a DRANET NIC.
 func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (ifnames []string) {
-	if owner.Interface == cluster.FirstInterface || dranet.IsDRAInterfaceName(owner.Interface) || !subnet.Addr().Is4() {
+	if owner.Interface == cluster.FirstInterface || dra.IsInterface(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}
 	for _, e := range a.lessee.OfPod(owner.PodUID) {

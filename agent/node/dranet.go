@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -83,11 +84,11 @@ func (a *Agent) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest) (
 
 // isFirstNICOfPod reports whether a request is for a NIC of a pod of which no NIC has got an address yet.
 func (a *Agent) isFirstNICOfPod(q *cni.AddRequest) bool {
-	return dranet.IsDRAInterfaceName(q.Interface) && !dranet.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
+	return dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 }
 
 func (a *Agent) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsDRAInterfaceName(e.Owner.Interface) }) {
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dra.IsInterface(e.Owner.Interface) }) {
 		for _, sandbox := range e.Sandboxes() {
 			if !r.ReleasesJournalEntry(&e, sandbox) {
 				continue

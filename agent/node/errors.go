@@ -17,9 +17,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -133,7 +132,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if pinned.Kind == lease.HolderMachine {
 		text += selection.AdviceForAddressOfOtherMachine(pod.Object)
 	}
-	return fmt.Errorf("%w%s%s%s", err, has, text, renumber.Advice(pinned, taken.Addr))
+	return fmt.Errorf("%w%s%s%s", err, has, text, selection.RenumberAdvice(pinned, taken.Addr))
 }
 
 // isDeploymentPod reports whether pod (namespace/name) is named like a pod of the Deployment: the

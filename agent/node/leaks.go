@@ -20,11 +20,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/history"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -371,7 +371,7 @@ func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entrie
 	}
 	var sandboxes []string
 	for _, e := range entries {
-		if dranet.IsDRAInterfaceName(e.Owner.Interface) && !e.SandboxUnknown() {
+		if dra.IsInterface(e.Owner.Interface) && !e.SandboxUnknown() {
 			sandboxes = append(sandboxes, e.Sandboxes()...)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -111,7 +110,7 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 	}
 	return []podWarning{{"AddressKept", fmt.Sprintf(
 		"%s keeps %s, although %s names other pools by now: for an address of these at the next restart, run: %s",
-		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From, renumber.Command(s.pod.Namespace, kept...))}}
+		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From, selection.RenumberCommand(s.pod.Namespace, kept...))}}
 }
 
 // podRequestAllowsPool reports whether an address of the pool agrees with the pod's request. It does if the
@@ -165,7 +164,7 @@ func (a *Agent) warnIfKeptAddressesReserved(pod *corev1.Pod, entries []lease.Ent
 		if name, ok := a.pools.findReservation(e.Addr); ok {
 			a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressReserved",
 				"%s keeps %s, although SpiderReservedIP %s reserves it: for another address at the next restart, run: %s",
-				e.Owner.Interface, e.Addr, name, renumber.Command(pod.Namespace, e.Addr))
+				e.Owner.Interface, e.Addr, name, selection.RenumberCommand(pod.Namespace, e.Addr))
 		}
 	}
 }

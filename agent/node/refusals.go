@@ -61,7 +61,7 @@ func (a *Agent) observeRefusal(path string, q any, err error) {
 // such an error on a sound node.
 func isFaultOfRequest(path string, err error) bool {
 	_, isTaken := errors.AsType[*lease.TakenError](err)
-	_, lacksPool := errors.AsType[*selection.AwaitedPoolError](err)
+	lacksPool := errors.Is(err, selection.ErrPoolAwaited)
 	_, lacksAddress := errors.AsType[*notInPoolYetError](err)
 	lacksObject := path == cni.PathAdd && errors.Is(err, errRetrySoon)
 	return isTaken || lacksPool || lacksAddress || lacksObject || cniError(err).Code == uint(cnitypes.ErrInvalidNetworkConfig)

@@ -143,7 +143,7 @@ func (x *addition) isRequestForInterface(request *renumber.Request) bool {
 func meansNoAddressAvailable(err error) bool {
 	_, unusable := errors.AsType[*cni.Error](err)
 	_, exhausted := errors.AsType[*lease.ExhaustedError](err)
-	_, awaited := errors.AsType[*selection.AwaitedPoolError](err)
+	awaited := errors.Is(err, selection.ErrPoolAwaited)
 	return unusable || exhausted || awaited || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
 }
 
@@ -155,7 +155,7 @@ func (a *Agent) recordRenumberEvent(pod *corev1.Pod, request *renumber.Request, 
 	if e.Addr == request.Address {
 		a.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
 			"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
-			e.Owner.Interface, e.Addr, obstacle, renumber.Command(pod.Namespace, e.Addr))
+			e.Owner.Interface, e.Addr, obstacle, selection.RenumberCommand(pod.Namespace, e.Addr))
 		return
 	}
 	a.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",

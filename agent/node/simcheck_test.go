@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -120,7 +120,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	if len(addrs) != p.families(ifname) && !p.hostile() && !h.allows(keptAddressesOnly, p.misspelt && h.countHomes(p, ifname) < p.families(ifname)) {
 		h.failOrCount("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
-	if dranet.IsDRAInterfaceName(ifname) {
+	if dra.IsInterface(ifname) {
 		h.count("card prepared")
 		p.nics = maps.Clone(s.addrs)
 	}

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -170,7 +170,7 @@ func (h *sim) rehome(p *simPod) {
 	before, known := h.lastNetworks[p.identity()]
 	if p.stranded {
 		h.waiveHomes(networkLeft, func(at simPlace, home simHome) bool {
-			further := at.ifname != simFirst && !dranet.IsDRAInterfaceName(at.ifname)
+			further := at.ifname != simFirst && !dra.IsInterface(at.ifname)
 			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
 		})
 		h.rehomed[p.identity()] = h.rehomed[p.identity()] || !known || before[simFirst] != p.networks[simFirst]
@@ -221,7 +221,7 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
 	case h.hasAnother(p, home):
 		return "", false
-	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsDRAInterfaceName(ifname) && !dranet.IsDRAInterfaceName(now[0]):
+	case len(now) == 1 && len(inNetwork(before)) == 1 && !dra.IsInterface(ifname) && !dra.IsInterface(now[0]):
 		ifname = now[0]
 	case hasName || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
 		return "", false
@@ -296,7 +296,7 @@ func (h *sim) settleHomes() {
 // one interface writes the endpoint without the changes of later ones.
 func (h *sim) recordsFormerNetwork(p *simPod, at simPlace, home simHome) bool {
 	was := h.recordOf(p, home.addr)
-	if was.Network == selection.UnnamedNetwork || dranet.IsDRAInterfaceName(at.ifname) {
+	if was.Network == selection.UnnamedNetwork || dra.IsInterface(at.ifname) {
 		return false
 	}
 	return selection.KnownAndDifferent(was.Network, home.network.name) || selection.KnownAndDifferent(was.Link, home.network.link)

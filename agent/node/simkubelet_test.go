@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 )
 
 // Kubelets and runtimes make sandboxes, send ADD, DEL and GC, and report addresses.
@@ -114,7 +114,7 @@ func (h *sim) nextInterface(p *simPod) {
 // or the other, or in that in which the pod names them.
 func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 	n := p.networks[ifname]
-	if dranet.IsDRAInterfaceName(ifname) {
+	if dra.IsInterface(ifname) {
 		return nicRequest(p, n)
 	}
 	q := &cni.AddRequest{
@@ -152,7 +152,7 @@ func (h *sim) kill(p *simPod) {
 
 // sendDelsOf has the DELs of a sandbox sent, sooner or later.
 func (h *sim) sendDelsOf(p *simPod, s *simSandbox) {
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsDRAInterfaceName) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dra.IsInterface) {
 		d := simDel{p.node, *h.request(p, s.container, ifname)}
 		h.dels, h.past = append(h.dels, d), append(h.past, d)
 	}
@@ -203,7 +203,7 @@ func (p *simPod) networkStatus() string {
 	if !slices.Contains(p.interfaces, simFirst) {
 		statuses = append(statuses, nadv1.NetworkStatus{Name: "calico", Interface: simFirst, Default: true, IPs: []string{simElsewhere}})
 	}
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsDRAInterfaceName) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dra.IsInterface) {
 		s := nadv1.NetworkStatus{Name: p.networks[ifname].name, Interface: ifname, Default: ifname == "eth0"}
 		for _, addr := range p.sandbox.addrs[ifname] {
 			s.IPs = append(s.IPs, addr.String())

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // The promises have two levels (docs/promises.md), and a mode of the simulation judges each.

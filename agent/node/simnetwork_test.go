@@ -15,9 +15,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -156,7 +156,7 @@ func (h *sim) changed(t simTemplate, nics bool) simTemplate {
 
 // interfaces returns the interfaces in the order of their ADDs: NICs, the first one, and the others.
 func (t simTemplate) interfaces() []string {
-	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsDRAInterfaceName(ifname) })
+	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dra.IsInterface(ifname) })
 	if _, ok := t[simFirst]; ok {
 		all = append(all, simFirst)
 	}
@@ -165,7 +165,7 @@ func (t simTemplate) interfaces() []string {
 
 // further returns the interfaces of the annotation networks.
 func (t simTemplate) further() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsDRAInterfaceName(ifname) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dra.IsInterface(ifname) })
 }
 
 // annotations returns the annotations of Multus. claim is the IPAMClaim of net1, empty for none.
@@ -285,7 +285,7 @@ func (h *sim) noteRecords() {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() && !dranet.IsDRAInterfaceName(ifname) {
+	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() && !dra.IsInterface(ifname) {
 		h.fail("the plugin rejects the answer for %s of %s: %v", ifname, p.name, err)
 	}
 	h.noteRecords()

@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
@@ -189,8 +189,8 @@ func (h *sim) create(p *simPod) {
 	case p.hostile() && p.deployment == nil:
 		h.disguise(p, pod)
 	}
-	if slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
-		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName)]
+	if slices.ContainsFunc(p.interfaces, dra.IsInterface) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
+		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dra.IsInterface)]
 		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: name, ResourceClaimTemplateName: &name}}
 	}
 	if key, text := p.naming(h.random.IntN(2) == 0); !h.nameSubnet(p, pod) && key != "" && !p.hostile() && h.random.IntN(2) == 0 {
@@ -233,7 +233,7 @@ func (p *simPod) owners() []metav1.OwnerReference {
 // that has only NICs.
 func (p *simPod) naming(each bool) (key, value string) {
 	var list []map[string]any
-	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dranet.IsDRAInterfaceName) {
+	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dra.IsInterface) {
 		v4, v6 := p.pools(ifname)
 		list = append(list, map[string]any{"interface": ifname, "ipv4": v4, "ipv6": v6})
 		each = each || p.networks[ifname] != simNet()

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -130,14 +131,14 @@ func (h *sim) moveNICs(p *simPod) {
 // awaitsNIC reports whether DRANET has yet to get the address of one of the pod's NICs. The kubelet makes no sandbox until then.
 func (p *simPod) awaitsNIC() bool {
 	return slices.ContainsFunc(p.interfaces, func(ifname string) bool {
-		return dranet.IsDRAInterfaceName(ifname) && p.sandbox.addrs[ifname] == nil
+		return dra.IsInterface(ifname) && p.sandbox.addrs[ifname] == nil
 	})
 }
 
 // releaseNICs has the requests sent with which DRANET releases the addresses of a pod's NICs.
 func (h *sim) releaseNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
-		if dranet.IsDRAInterfaceName(ifname) && p.node != nil {
+		if dra.IsInterface(ifname) && p.node != nil {
 			h.dels = append(h.dels, simDel{p.node, *h.request(p, "", ifname)})
 		}
 	}

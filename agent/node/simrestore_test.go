@@ -16,8 +16,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
@@ -193,7 +193,7 @@ func (h *sim) restorePods() {
 			p = &was
 			p.nics, p.isPlaced = nil, false                          // Its affinity is older than the address that it may have got since.
 			h.dels = slices.DeleteFunc(h.dels, func(d simDel) bool { // A kubelet does not unprepare a claim after it has prepared it again.
-				return d.request.Pod.UID == p.uid && dranet.IsDRAInterfaceName(d.request.Interface)
+				return d.request.Pod.UID == p.uid && dra.IsInterface(d.request.Interface)
 			})
 			p.node, p.sandbox, p.reported, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
 			if !cluster.HadSandbox(pod) {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -31,7 +32,8 @@ func TestMessagesHaveTheWordsThatAlertsLookFor(t *testing.T) {
 	selected := func(spec v2beta1.IPPoolSpec) error {
 		spec.Subnet = "10.6.0.0/16"
 		_, err := selection.Select(selection.Input{
-			Pod: &corev1.Pod{}, Namespace: &metav1.PartialObjectMetadata{}, Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}},
+			Sources: feature.PoolSources(),
+			Pod:     &corev1.Pod{}, Namespace: &metav1.PartialObjectMetadata{}, Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}},
 			Interface: "eth0", ClusterNetwork: "kube-system/lan", EnableIPv4: true,
 			Pools: onePool{v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "rack"}, Spec: spec}},
 		})

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
@@ -82,7 +83,10 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 func Reasons(refused []Refusal) string { return selection.FormatRefusals(refused) }
 
 // Deprecated: Select is internal to Holdfast.
-func Select(in Input) (Selection, error) { return selection.Select(in) }
+func Select(in Input) (Selection, error) {
+	in.Sources = feature.PoolSources()
+	return selection.Select(in)
+}
 
 // Deprecated: UnknownKeys is internal to Holdfast.
 func UnknownKeys(annotations map[string]string) (texts []string) {

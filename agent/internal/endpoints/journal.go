@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -46,7 +46,7 @@ func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 // omitsEndpoint reports whether the configuration omits the SpiderEndpoint of the pod, because it is stateless. A
 // pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status does not list the NICs' addresses.
 func (f *facts) omitsEndpoint() bool {
-	return f.stickyOnly && !slices.ContainsFunc(f.entries, func(e lease.Entry) bool { return e.Sticky || dranet.IsDRAInterfaceName(e.Owner.Interface) })
+	return f.stickyOnly && !slices.ContainsFunc(f.entries, func(e lease.Entry) bool { return e.Sticky || dra.IsInterface(e.Owner.Interface) })
 }
 
 // needsLatePinning reports whether the pod's addresses were assigned without a pin, but should now be
@@ -122,7 +122,7 @@ func (f *facts) desiredEndpoint(old lease.Endpoint, entries []lease.Entry) lease
 		// DRANET does not ask again for a new sandbox, so the journal never learns what a pod's NICs got from an earlier
 		// Node of this name. Only the endpoint keeps the controller from releasing those addresses.
 		sift(&want.Addresses, old.Addresses, func(a *lease.EndpointAddress) fate {
-			isOwnNIC := !old.Sticky && f.namesPod(&old) && dranet.IsDRAInterfaceName(a.Interface)
+			isOwnNIC := !old.Sticky && f.namesPod(&old) && dra.IsInterface(a.Interface)
 			if isOwnNIC && !isAddressDisplaced(want.Addresses, a) && !f.entryAt(a.Addr).Addr.IsValid() {
 				return stays
 			}

@@ -8,10 +8,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -46,7 +46,7 @@ func (f *facts) addProgress(entries []lease.Entry) *cniAddProgress {
 			s.missingAddresses[e.Owner.Interface]--
 		}
 	}
-	s.allNICsHaveAsked = !f.canSearchSandboxes && cluster.PodAtOf(pod).Started && dranet.HasAnsweredNIC(entries)
+	s.allNICsHaveAsked = !f.canSearchSandboxes && cluster.PodAtOf(pod).Started && dra.HasAnsweredNIC(entries)
 	return s
 }
 
@@ -74,7 +74,7 @@ func (s *cniAddProgress) allAddsDone() bool {
 // mayMoveToOtherInterface reports whether another interface of the pod may still request an address that was
 // replaced on its original interface.
 func (s *cniAddProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
-	if dranet.IsDRAInterfaceName(a.Interface) {
+	if dra.IsInterface(a.Interface) {
 		return false
 	}
 	awaitsGroupNetwork := s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface && a.Parked()
@@ -102,7 +102,7 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 		return false
 	case s.pod.Spec.HostNetwork:
 		return s.isPodRunning()
-	case dranet.IsDRAInterfaceName(a.Interface):
+	case dra.IsInterface(a.Interface):
 		return s.allNICsHaveAsked || s.podLacksResourceClaim(a.Interface)
 	case s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface:
 		return false
@@ -118,9 +118,9 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 func (s *cniAddProgress) podLacksResourceClaim(ifname string) bool {
 	allAreCached := len(s.pod.Spec.ResourceClaims) <= bounded.Interfaces
 	return allAreCached && !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
-		if dranet.MayBelongToResourceClaim(ifname, c.Name) {
+		if dra.MayBelongToResourceClaim(ifname, c.Name) {
 			return true
 		}
-		return c.ResourceClaimName != nil && dranet.MayBelongToResourceClaim(ifname, *c.ResourceClaimName)
+		return c.ResourceClaimName != nil && dra.MayBelongToResourceClaim(ifname, *c.ResourceClaimName)
 	})
 }

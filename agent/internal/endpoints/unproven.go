@@ -8,9 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -65,7 +65,7 @@ func (f *facts) dropAssumed(d *draft) error {
 	}
 	sought := slices.Clone(assumed)
 	for _, a := range d.Addresses {
-		if dranet.IsDRAInterfaceName(a.Interface) && !slices.Contains(sought, a.Addr) {
+		if dra.IsInterface(a.Interface) && !slices.Contains(sought, a.Addr) {
 			sought = append(sought, a.Addr)
 		}
 	}
@@ -77,7 +77,7 @@ func (f *facts) dropAssumed(d *draft) error {
 	for _, a := range d.Addresses {
 		if slices.Contains(found, a.Addr) {
 			progress.missingAddresses[a.Interface] = 0
-			progress.allNICsHaveAsked = progress.allNICsHaveAsked || dranet.IsDRAInterfaceName(a.Interface)
+			progress.allNICsHaveAsked = progress.allNICsHaveAsked || dra.IsInterface(a.Interface)
 		}
 	}
 	d.drop(func(a lease.EndpointAddress) bool {

@@ -16,12 +16,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/helmedits"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -54,7 +56,7 @@ func FuzzPod(f *testing.F) {
 				continue
 			}
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: text}}}
-			in := selection.Input{Pod: pod, Namespace: &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}, Interface: "eth0", Pools: pools, EnableIPv4: true}
+			in := selection.Input{Pod: pod, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}, Interface: "eth0", Pools: pools, EnableIPv4: true}
 			(&affinity.Inputs{Pools: pools}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
 			selection.UnknownKeyWarnings(pod.Annotations)
 			whole := fmt.Sprint(selection.Select(in))
@@ -113,7 +115,7 @@ func FuzzObject(f *testing.F) {
 		}
 		fields := bounded.NewFields(raw)
 		for _, kind := range (&application.Settings{}).Kinds() {
-			kind.DecodeFields(&metav1.ObjectMeta{}, fields.Value).WantedAddresses(1)
+			subnetdemand.DecodeFields(kind, &metav1.ObjectMeta{}, fields.Value).WantedAddresses(1)
 		}
 		var ipamClaim ipamclaim.IPAMClaim
 		if json.Unmarshal(raw, &ipamClaim) == nil {

@@ -18,7 +18,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -169,7 +168,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
 		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first%s",
-			addr, &user, renumber.Advice(user.Holder, addr))))
+			addr, &user, selection.RenumberAdvice(user.Holder, addr))))
 	}
 	if len(leaving) > 0 {
 		v.warnings = append(v.warnings, fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving)))

@@ -19,7 +19,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -34,10 +35,10 @@ func (s *server) subnet(t *testing.T, name string) *v2beta1.SpiderSubnet {
 
 // automaticPool returns the automatic pool of the Deployment shop/NAME.
 func automaticPool(name, subnet, network string, ips ...string) *v2beta1.SpiderIPPool {
-	w := &application.Workload{
+	w := &subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
 	}
-	p := application.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
+	p := subnetdemand.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
 	p.Name, p.Spec.Subnet, p.Spec.IPs, p.Labels[application.LabelUID] = name, network, ips, "uid"
 	return p
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/panics"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -222,7 +222,7 @@ func adviseRenumbering(users holderByAddress) string {
 		return ""
 	}
 	return " (a pod that keeps its address gets another one at its restart after: " +
-		renumber.Command(users[kept[0]].Holder.Namespace, kept[:min(len(kept), maxNamesPerMessage)]...) + ")"
+		selection.RenumberCommand(users[kept[0]].Holder.Namespace, kept[:min(len(kept), maxNamesPerMessage)]...) + ")"
 }
 
 // formatHolders formats the first few addresses, each with its holder, for a message.

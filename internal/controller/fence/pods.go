@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -144,7 +144,7 @@ func hasOnlyFinalizersLeft(pod *corev1.Pod) bool {
 // addresses for the pod's next sandbox without asking Holdfast again.
 func (b *goneNodePodAddresses) addDRANETAddresses(e *lease.Endpoint) {
 	for _, a := range e.Addresses {
-		if dranet.IsDRAInterfaceName(a.Interface) {
+		if dra.IsInterface(a.Interface) {
 			b.used[a.Addr] = lease.Identity{}
 		}
 	}
@@ -207,7 +207,7 @@ func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e 
 		names[cluster.FirstInterface] = true
 	}
 	for _, a := range e.Addresses {
-		if !dranet.IsDRAInterfaceName(a.Interface) {
+		if !dra.IsInterface(a.Interface) {
 			names[a.Interface] = true
 		}
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
@@ -22,7 +23,7 @@ func TestFullAutomaticPoolIsExhaustedOnlyWhilePodsWait(t *testing.T) {
 	caches := reconcile.NewCaches(t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(&rest.Config{}, nil)), 0)
 	r := &reconciler{Term: reconcile.Term{Caches: caches, Metrics: metrics.NewCluster(false)}}
 	r.Metrics.StartLeading()
-	pool := application.NewPool(&application.Workload{
+	pool := subnetdemand.NewPool(&subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 	}, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "full", "10.6.0.0/24", []string{"10.6.0.1"}

@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -293,7 +294,7 @@ func breaches() []breach {
 			addSubnet(s).Pools["pool"].Labels["ipam.spidernet.io/owner-application-kind"] = "Shard"
 		}},
 		{"a workload with an invalid annotation", "an application has its addresses", func(s *Snapshot) {
-			addSubnet(s).Workloads = map[application.ID]*application.Workload{{}: {Err: &application.AnnotationError{}}}
+			addSubnet(s).Workloads = map[application.ID]*subnetdemand.Workload{{}: {Err: &application.AnnotationError{}}}
 		}},
 	}
 }

@@ -1,7 +1,7 @@
 package audit
 
 import (
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 func checkSubnetsAreValidAndApart(v *indexedSnapshot, report reportViolationFunc) {

@@ -8,8 +8,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
@@ -32,8 +33,8 @@ func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
 
 // addSubnet makes the pool of a good snapshot an automatic pool of the subnet lan.
 func addSubnet(s *Snapshot) *subnetview.Cluster {
-	web := &application.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}}
-	pool := application.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
+	web := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}}
+	pool := subnetdemand.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "pool", "10.6.0.0/16", v2beta1.Ranges{"10.6.0.1-10.6.0.10"}
 	s.Subnets = &subnetview.Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true}, Pools: map[string]*v2beta1.SpiderIPPool{"pool": pool},

@@ -9,8 +9,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // AutomaticPool describes the pool that a pod's application has, or lacks, for one IP version of an interface.
@@ -76,7 +77,7 @@ func (c *PoolChoiceInputs) addAutomaticPools(a *InterfacePoolChoice, pod *corev1
 			a.Error = fmt.Sprintf("%s gets no IPv%d address: %s", key.Application, key.IPVersion, p.Shortage)
 		}
 	}
-	if awaited, ok := errors.AsType[*selection.AwaitedPoolError](err); ok {
+	if awaited, ok := errors.AsType[*subnetdemand.AwaitedPoolError](err); ok {
 		key := awaited.PoolKey
 		if c.Subnets != nil {
 			key.Application = c.Subnets.ApplicationOfPod(pod, key.Use)

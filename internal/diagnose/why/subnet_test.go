@@ -9,9 +9,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
@@ -20,9 +21,9 @@ func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[s
 	annotations[application.SubnetAnnotation] = `{"ipv4":["lan"]}`
 	w := &Workload{Kind: kind, Namespace: "shop", Name: "web", Replicas: replicas}
 	w.SetPodsFromTemplate(apiVersion, &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
-	stored := &application.Workload{
+	stored := &subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "12345"},
-		Demand: application.Demand{Replicas: replicas},
+		Demand: subnetdemand.Demand{Replicas: replicas},
 	}
 	stored.Request, stored.Err = application.ParseRequest(annotations)
 	c := &PoolChoiceInputs{Settings: DefaultAgentSettings(), Pools: PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{}}
@@ -30,7 +31,7 @@ func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[s
 	c.Subnets = &subnetview.Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true}, Pools: c.Pools,
 		Subnets:   map[string]*v2beta1.SpiderSubnet{"lan": {Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.3"}}}},
-		Workloads: map[application.ID]*application.Workload{stored.ID(): stored},
+		Workloads: map[application.ID]*subnetdemand.Workload{stored.ID(): stored},
 	}
 	for _, change := range c.Subnets.ApplyPlans() {
 		c.Free[change.Is.Name] = change.Added.Count()

@@ -18,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -214,7 +215,7 @@ func sameExplanation(x, y *InterfacePoolChoice) bool {
 func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
 	pod := decoded.Object
 	in := selection.Input{
-		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
+		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools, Sources: feature.PoolSources(),
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
 		ClusterNetwork: c.Settings.ClusterNetwork, RoutedNetwork: c.Settings.RoutedNetwork, InstallNamespace: c.Settings.InstallNamespace,
 		IPAMClaim: c.Resources[pod].IPAMClaims[ifname], SwitchesPools: c.Settings.PoolChange == "switch", Reservation: c.Reservation,

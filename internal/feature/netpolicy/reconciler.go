@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -208,7 +209,7 @@ func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, n
 		}
 		if e, ok := r.caches.Endpoints.Get(p.Namespace + "/" + p.Name); ok && e.Record.PodUID == string(p.UID) {
 			for _, a := range e.Record.Addresses {
-				if nic := (attachment{a.Interface, dranet.Driver}); dranet.IsDRAInterfaceName(a.Interface) && !slices.Contains(underlay, nic) {
+				if nic := (attachment{a.Interface, dranet.Driver}); dra.IsInterface(a.Interface) && !slices.Contains(underlay, nic) {
 					underlay = append(underlay, nic)
 				}
 			}

@@ -89,22 +89,3 @@ func RequestsIn(pool *v2beta1.SpiderIPPool) (requests []Request) {
 	slices.SortFunc(requests, func(x, y Request) int { return x.Address.Compare(y.Address) })
 	return requests
 }
-
-// Advice returns a clause that tells how to free an address that h keeps, with a leading semicolon. It returns
-// "" if no restart would free the address.
-func Advice(h lease.Holder, addr netip.Addr) string {
-	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine {
-		return ""
-	}
-	return "; to give its holder another address at the next restart, run: " + Command(h.Namespace, addr)
-}
-
-// Command returns the command line that renumbers some addresses of one namespace, for the advice in events
-// and refusals.
-func Command(namespace string, addrs ...netip.Addr) string {
-	line := "kubectl holdfast renumber"
-	for _, addr := range addrs {
-		line += " " + addr.String()
-	}
-	return line + " -n " + namespace
-}

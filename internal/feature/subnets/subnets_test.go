@@ -22,7 +22,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
@@ -46,8 +47,8 @@ func newPool(name, network string, ips ...string) v2beta1.SpiderIPPool {
 }
 
 func newAutomaticPool(apiVersion, kind, name, subnet string, ips ...string) v2beta1.SpiderIPPool {
-	w := &application.Workload{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
-	p := application.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
+	w := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+	p := subnetdemand.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
 	p.Name, p.Spec.Subnet, p.Spec.IPs = name, "10.6.0.0/24", ips
 	return *p
 }

@@ -10,7 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // readApplications reads the workloads that name a subnet or have an automatic pool. The labels of these pools
@@ -76,11 +77,11 @@ func findSubnetAnnotations(value any, path string) string {
 }
 
 // decodeWorkloads returns the workloads whose kinds the settings list, as a list and by application.
-func (c *ClusterSnapshot) decodeWorkloads(s *application.Settings) (list []*application.Workload, byID map[application.ID]*application.Workload) {
-	byID = map[application.ID]*application.Workload{}
+func (c *ClusterSnapshot) decodeWorkloads(s *application.Settings) (list []*subnetdemand.Workload, byID map[application.ID]*subnetdemand.Workload) {
+	byID = map[application.ID]*subnetdemand.Workload{}
 	for _, object := range c.Workloads {
 		if kind, ok := s.KindOf(applicationOf(object)); ok {
-			w := kind.Decode(object)
+			w := subnetdemand.Decode(kind, object)
 			list, byID[w.ID()] = append(list, w), w
 		}
 	}

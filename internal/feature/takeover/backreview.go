@@ -7,8 +7,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
@@ -59,7 +60,7 @@ func reviewPoolInSubnet(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet) []Find
 }
 
 // reviewWorkloadForSpiderpool reports a workload whose automatic pools Spiderpool cannot serve, or makes smaller.
-func reviewWorkloadForSpiderpool(w *application.Workload) []Finding {
+func reviewWorkloadForSpiderpool(w *subnetdemand.Workload) []Finding {
 	id, size := w.ID(), w.Request.Size
 	finding := func(result FindingCategory, annotation, message string) []Finding {
 		return []Finding{{result, w.Kind + " " + w.Namespace + "/" + w.Name, annotation, message}}

@@ -13,9 +13,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // fieldChanges maps fields, such as metadata.labels, to their new values.
@@ -111,7 +112,7 @@ func findServingPools(c *ClusterSnapshot) map[application.PoolKey]*v2beta1.Spide
 // labelsForSpiderpool returns a pool's labels, so that Spiderpool finds the same pool for an application as Holdfast
 // did. Spiderpool also compares the workload's UID, and starts no pod if two pools match. w is nil if there is no
 // workload, and serving is nil for a pool that a person wrote.
-func labelsForSpiderpool(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet, w *application.Workload, serving *v2beta1.SpiderIPPool) map[string]string {
+func labelsForSpiderpool(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet, w *subnetdemand.Workload, serving *v2beta1.SpiderIPPool) map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, p.Labels)
 	labels[application.LabelSubnet] = s.Name

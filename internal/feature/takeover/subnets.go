@@ -10,9 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // The schema of a SpiderSubnet sets these limits for its lists. Spiderpool's has none.
@@ -138,12 +139,12 @@ func reviewOperatorKinds(c *ClusterSnapshot) []Finding {
 }
 
 // reviewSubnetPlans makes the plan that the controller will make for each subnet, and reports its changes.
-func reviewSubnetPlans(c *ClusterSnapshot, workloads []*application.Workload, byID map[application.ID]*application.Workload) []Finding {
+func reviewSubnetPlans(c *ClusterSnapshot, workloads []*subnetdemand.Workload, byID map[application.ID]*subnetdemand.Workload) []Finding {
 	state := subnetplan.State{
 		Workloads: workloads, Usage: usageOfAddresses(c), Now: c.ReadAt,
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.Settings.NoIPv4, NoIPv6: c.Settings.NoIPv6,
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, false }, // Spiderpool's subnets select no namespaces.
-		Catalog: application.Catalog{MembersOf: application.IndexMembers(byID), FindWorkload: func(id application.ID) (*application.Workload, bool) {
+		Catalog: subnetdemand.Catalog{MembersOf: subnetdemand.IndexMembers(byID), FindWorkload: func(id application.ID) (*subnetdemand.Workload, bool) {
 			_, isListed := c.Settings.KindOf(id)
 			return byID[id], isListed
 		}},

@@ -13,10 +13,12 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -108,14 +110,14 @@ func planOf(t *testing.T, c *takeover.ClusterSnapshot, subnet *v2beta1.SpiderSub
 		Name: subnet.Name, Subnet: subnet, Pools: poolList(c.Pools).List(), SpareAddresses: settings.SpareAddresses, Now: c.ReadAt.Add(subnetplan.RestoreGrace),
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, true },
 	}
-	byID := map[application.ID]*application.Workload{}
+	byID := map[application.ID]*subnetdemand.Workload{}
 	for _, object := range c.Workloads {
 		kind, _ := settings.KindOf(application.NewID(object.GetAPIVersion(), object.GetKind(), "", ""))
-		w := kind.Decode(object)
+		w := subnetdemand.Decode(kind, object)
 		state.Workloads, byID[w.ID()] = append(state.Workloads, w), w
 	}
-	state.FindWorkload = func(id application.ID) (*application.Workload, bool) { return byID[id], true }
-	state.MembersOf = application.IndexMembers(byID)
+	state.FindWorkload = func(id application.ID) (*subnetdemand.Workload, bool) { return byID[id], true }
+	state.MembersOf = subnetdemand.IndexMembers(byID)
 	return subnetplan.Make(&state)
 }
 
@@ -148,7 +150,8 @@ func selectsAdoptedPools(t *testing.T, c *takeover.ClusterSnapshot) {
 	for i := range c.Pods {
 		pod := &c.Pods[i]
 		pools := apitest.Must[selection.SelectedPools](t)(selection.Select(selection.Input{
-			Pod: pod, Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: pod.Namespace}}, Node: &corev1.Node{},
+			Sources: feature.PoolSources(),
+			Pod:     pod, Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: pod.Namespace}}, Node: &corev1.Node{},
 			Interface: "eth0", Pools: poolList(c.Pools), EnableIPv4: true, EnableIPv6: true,
 		}))
 		for _, pool := range slices.Concat(pools.IPv4, pools.IPv6) {

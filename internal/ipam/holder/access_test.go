@@ -16,8 +16,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -162,7 +163,7 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 // Spiderpool sets no spec.namespaceName in its automatic pools.
 func TestAdoptedAutomaticPoolIsOpenOnlyToTheNamespaceOfItsApplication(t *testing.T) {
 	pool := poolFor("10.6.0.1-10.6.0.9", "")
-	pool.Labels = application.NewPool(&application.Workload{ObjectMeta: metav1.ObjectMeta{Namespace: "bank", Name: "web"}}, application.Use{}).Labels
+	pool.Labels = subnetdemand.NewPool(&subnetdemand.Workload{ObjectMeta: metav1.ObjectMeta{Namespace: "bank", Name: "web"}}, application.Use{}).Labels
 	access, _ := accessTo(t, pool, http.StatusOK)
 	for namespace, want := range map[string]bool{"bank": true, "shop": false} {
 		if got, err := access.NamespaceMayUse(t.Context(), namespace, addr); err != nil || got != want {

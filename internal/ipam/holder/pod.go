@@ -9,10 +9,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -103,7 +103,7 @@ func PodInterfaceNames(p *corev1.Pod) []string {
 		interfaces = append(interfaces, s.Interface)
 	}
 	if len(p.Spec.ResourceClaims) > 0 {
-		interfaces = append(interfaces, dranet.InterfaceNamePrefix)
+		interfaces = append(interfaces, dra.InterfaceNamePrefix)
 	}
 	return interfaces
 }
@@ -111,8 +111,8 @@ func PodInterfaceNames(p *corev1.Pod) []string {
 // LacksInterface reports whether a pod will never ask for the interface ifname. interfaces is the result of
 // [PodInterfaceNames] for the pod. A pod with ResourceClaims may ask for any NIC from DRANET.
 func LacksInterface(interfaces []string, ifname string) bool {
-	if dranet.IsDRAInterfaceName(ifname) {
-		ifname = dranet.InterfaceNamePrefix
+	if dra.IsInterface(ifname) {
+		ifname = dra.InterfaceNamePrefix
 	}
 	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }

@@ -62,7 +62,6 @@ func TestWrongInputTellsWhereWhatAndHow(t *testing.T) {
 		"list: none for this one":   {PoolListAnnotation, `[{"interface":"net1","ipv4":["a"]}]`, "eth0", []string{`no element is for interface "eth0"`}},
 		"list: too short":           {PoolListAnnotation, `[{"ipv4":["a"]}]`, "net1", []string{`"net1" is the pod's number 2`}},
 		"list: unknown place":       {PoolListAnnotation, `[{"ipv4":["a"]}]`, "lan", []string{`position of interface "lan" is unknown`}},
-		"subnets":                   {"ipam.spidernet.io/subnets", `[]`, "eth0", []string{"the list has 0 elements"}},
 		"pool with an endless name": {PoolAnnotation, `{"ipv4":["` + strings.Repeat("a", 1<<17) + `"]}`, "eth0", []string{`aaa"..., which does not exist: create`}},
 		"pattern without an end":    {PoolAnnotation, `{"ipv4":["*` + strings.Repeat("a", 1000) + `"]}`, "eth0", []string{`aaa"...: create a SpiderIPPool`}},
 		"routes: numbers":           {RoutesAnnotation, `[{"dst":1,"gw":2}]`, "eth0", []string{"unexpected number for dst"}},

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 )
 
 // CheckNetwork returns an [*InputError] if the pod attaches the interface to a Multus network of another
@@ -17,7 +17,7 @@ func (in *Input) CheckNetwork(sharedNamespaces string) error {
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if sharedNamespaces == "" || dranet.IsDRAInterfaceName(in.Interface) || in.Pod.Annotations[key] == "" {
+	if sharedNamespaces == "" || dra.IsInterface(in.Interface) || in.Pod.Annotations[key] == "" {
 		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}

@@ -9,9 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -110,7 +109,7 @@ func CheckLoss(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Add
 		return fmt.Errorf("the migrating guest has %s, and pool %s %s. To give it another address, restart the virtual machine", addr, pool.Name, refusal)
 	case in.Pod.Annotations[NodeAffinityAnnotation] == AffinityRequired && MayHave(&anywhere, s, pool, addr) == "":
 		return fmt.Errorf("the pod requires its address %s (annotation %s), and pool %s %s: delete the pod, so that the next one goes to another node. "+
-			"To give the address up instead, run: %s", addr, NodeAffinityAnnotation, pool.Name, refusal, renumber.Command(in.Pod.Namespace, addr))
+			"To give the address up instead, run: %s", addr, NodeAffinityAnnotation, pool.Name, refusal, RenumberCommand(in.Pod.Namespace, addr))
 	}
 	return nil
 }
@@ -150,7 +149,7 @@ func (h *Heir) matchNetwork(k KeptAddress) Verdict {
 		return Verdict{}
 	case k.Interface == ifname:
 		return h.matchOwnAddress(k, named)
-	case dranet.IsDRAInterfaceName(k.Interface) || dranet.IsDRAInterfaceName(ifname):
+	case dra.IsInterface(k.Interface) || dra.IsInterface(ifname):
 		return Verdict{} // The annotations do not list the pod's other NICs.
 	}
 	present, exists := h.networkByInterface[k.Interface]

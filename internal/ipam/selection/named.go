@@ -26,7 +26,7 @@ func (p *Pod) InterfacesWithAnnotatedPools() (named []string) {
 		return interfaces
 	}
 	for _, ifname := range interfaces {
-		if len(p.subnetsOfInterface(ifname)) > 0 {
+		if uses, _ := p.Subnets(ifname); len(uses) > 0 { // An invalid annotation names none.
 			named = append(named, ifname)
 		}
 	}

@@ -1,6 +1,10 @@
 package selection
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/holdfast-ipam/holdfast/lease"
+)
 
 // overrideSource describes the place that names the pools of [Input.OverridePool].
 const overrideSource = "kubectl holdfast renumber --pool"
@@ -26,4 +30,23 @@ func (in *Input) applyPoolOverrides(named poolNameList) poolNameList {
 		named.ipv6, named.source = []string{in.overrideIPv6}, overrideSource
 	}
 	return named
+}
+
+// RenumberAdvice returns a clause that tells how to free an address that h keeps, with a leading semicolon. It returns
+// "" if no restart would free the address.
+func RenumberAdvice(h lease.Holder, addr netip.Addr) string {
+	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine {
+		return ""
+	}
+	return "; to give its holder another address at the next restart, run: " + RenumberCommand(h.Namespace, addr)
+}
+
+// RenumberCommand returns the command line that renumbers some addresses of one namespace, for the advice in events
+// and refusals.
+func RenumberCommand(namespace string, addrs ...netip.Addr) string {
+	line := "kubectl holdfast renumber"
+	for _, addr := range addrs {
+		line += " " + addr.String()
+	}
+	return line + " -n " + namespace
 }

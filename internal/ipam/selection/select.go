@@ -5,7 +5,7 @@
 // Pools can be named in six places. The first place that names any pool decides, even if its pools cannot be
 // used, so that a pod never gets an address from a network that it did not ask for.
 //
-//  1. the pod's annotation subnets or subnet, for the automatic pools of its application (subnet.go)
+//  1. the sources of optional features, such as the automatic pools of the pod's application (source.go)
 //  2. the pod's annotation ippools, a list by interface (annotation.go)
 //  3. the pod's annotation ippool, for any interface
 //  4. the namespace's annotations default-ipv4-ippool, default-ipv6-ippool
@@ -14,8 +14,6 @@
 //
 // Places 3, 4 and 6 apply to all interfaces. In a cluster with the routed network, each interface passes over their
 // pools of the other kind of link (link.go).
-//
-// These places do not apply to a DRANET NIC, whose pools are named by the profile in its ResourceClaim.
 //
 // A static address (static.go) determines its own pool: a pool that the pod names or, if the pod names none,
 // any pool that it may use.
@@ -62,6 +60,8 @@ type Input struct {
 	// Interface is CNI_IFNAME, the interface the addresses are for.
 	Interface string
 	Pools     Pools
+	// Sources lists the sources of the optional features, in the order in which they are asked.
+	Sources []Source
 	// Addresses lists the static addresses in the runtime's CNI request.
 	Addresses []netip.Addr
 	// IPAMClaim is the interface's IPAMClaim, or the zero value if there is none.
@@ -158,8 +158,8 @@ func (s *SelectedPools) IsUnserved(version int64) bool {
 
 // Select returns the pools for an interface. Its errors are for the user and say what to
 // change: an [*InputError] for an invalid annotation or configuration, a [*NoUsablePoolError] if no
-// named pool can be used, [ErrNoPoolNamed] if no pool is named, an [*AwaitedPoolError] if an
-// automatic pool is missing. A [*WrongNodeError] wraps them if another node would do.
+// named pool can be used, [ErrNoPoolNamed] if no pool is named, [ErrPoolAwaited] if a
+// pool is still to be made. A [*WrongNodeError] wraps them if another node would do.
 func Select(in Input) (SelectedPools, error) {
 	selected, err := SelectByVersion(in)
 	if len(selected.Unserved) > 0 {
@@ -221,6 +221,8 @@ type poolNameList struct {
 	namedByPod bool
 	// isShared is set if the pools are named for all interfaces.
 	isShared bool
+	// hint is [Named.Hint].
+	hint string
 }
 
 func (n *poolNameList) isEmpty() bool { return len(n.ipv4)+len(n.ipv6) == 0 }
@@ -230,8 +232,9 @@ func (n *poolNameList) isEmpty() bool { return len(n.ipv4)+len(n.ipv6) == 0 }
 func (in *Input) findPoolNames() (poolNameList, error) {
 	var lastResort poolNameList
 	var passedOver []PoolRefusal
+	noPoolNamed := ErrNoPoolNamed
 	for _, ask := range []func() (poolNameList, error){
-		in.poolsFromProfile, in.poolsFromSubnets, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
+		in.poolsFromFeatures, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
 		in.poolsFromNamespace, in.poolsFromNetworkConfig, in.defaultPools,
 	} {
 		pools, err := ask()
@@ -240,6 +243,9 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 		}
 		if err := cmp.Or(checkPoolNames(pools.ipv4), checkPoolNames(pools.ipv6)); err != nil && !pools.areDefaults {
 			return poolNameList{}, limitError(pools.source, err)
+		}
+		if pools.hint != "" {
+			noPoolNamed = fmt.Errorf("%s; %w", pools.hint, noPoolNamed)
 		}
 		if pools.namedByPod {
 			pools.ipv4, pools.ipv6 = in.replacePoolsOfFormerNetwork(4, pools.ipv4), in.replacePoolsOfFormerNetwork(6, pools.ipv6)
@@ -256,26 +262,9 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 	case !lastResort.isEmpty():
 		return lastResort, nil
 	case len(passedOver) > 0:
-		return poolNameList{}, fmt.Errorf("%w; %s", in.noPoolNamedError(), FormatRefusals(passedOver))
+		return poolNameList{}, fmt.Errorf("%w; %s", noPoolNamed, FormatRefusals(passedOver))
 	}
-	return poolNameList{}, in.noPoolNamedError()
-}
-
-// poolsFromProfile returns the pool names that a ResourceClaim's profile gives for a NIC of the DRA driver
-// DRANET. A missing pool has no known IP version, so its name is listed under both, and causes an error
-// later.
-func (in *Input) poolsFromProfile() (poolNameList, error) {
-	pools := poolNameList{source: "the profile in the ResourceClaim", namedByPod: true}
-	for _, name := range in.Profile {
-		pool, ok := in.Pools.Get(name)
-		if !ok || pool.Spec.Family() != 6 {
-			pools.ipv4 = append(pools.ipv4, name)
-		}
-		if !ok || pool.Spec.Family() == 6 {
-			pools.ipv6 = append(pools.ipv6, name)
-		}
-	}
-	return pools, nil
+	return poolNameList{}, noPoolNamed
 }
 
 // poolsFromNetworkConfig returns the pools that the network's configuration names.

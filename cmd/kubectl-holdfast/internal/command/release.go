@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -117,7 +117,7 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 		return planDeletionOfEndpoint(ctx, r, records, a, "its StatefulSet had asked to keep it for "+pod)
 	case a.Wanted:
 		return releasePlan{}, fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
-			a.KeptBy, renumber.Command(cmp.Or(a.Namespace, "default"), a.Address))
+			a.KeptBy, selection.RenumberCommand(cmp.Or(a.Namespace, "default"), a.Address))
 	case a.Node == "":
 		return releasePlan{}, fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}

@@ -24,8 +24,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -115,10 +116,10 @@ func (c *subnetCluster) createAutomaticPool(kindName, name string) string {
 	kind, _ := new(application.Settings).KindOf(application.ID{Group: "apps", Kind: kindName})
 	object, err := dynamic.NewForConfigOrDie(c.config).Resource(kind.GroupVersionResource()).Namespace(c.namespace).Get(c.Context(), name, metav1.GetOptions{})
 	c.must(err)
-	w := kind.Decode(object)
+	w := subnetdemand.Decode(kind, object)
 	state := &subnetplan.State{
-		Name: w.Request.Uses[0].Subnet, Workloads: []*application.Workload{w}, SpareAddresses: 1,
-		Catalog:         application.Catalog{MembersOf: application.IndexMembers(nil), FindWorkload: func(application.ID) (*application.Workload, bool) { return nil, false }},
+		Name: w.Request.Uses[0].Subnet, Workloads: []*subnetdemand.Workload{w}, SpareAddresses: 1,
+		Catalog:         subnetdemand.Catalog{MembersOf: subnetdemand.IndexMembers(nil), FindWorkload: func(application.ID) (*subnetdemand.Workload, bool) { return nil, false }},
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, true },
 	}
 	state.Subnet, err = c.kinds.Subnets().Get(c.Context(), state.Name, metav1.GetOptions{})

@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
@@ -80,7 +81,7 @@ func decodeSettings(namespace string, files map[string]string) *settings {
 func (s *settings) newSubnetView() *subnetview.Cluster {
 	return &subnetview.Cluster{
 		Settings: s.subnets, NoIPv4: !s.EnableIPv4, NoIPv6: !s.EnableIPv6,
-		Pools: map[string]*v2beta1.SpiderIPPool{}, Workloads: map[application.ID]*application.Workload{}, Listed: map[subnetview.Listing]bool{},
+		Pools: map[string]*v2beta1.SpiderIPPool{}, Workloads: map[application.ID]*subnetdemand.Workload{}, Listed: map[subnetview.Listing]bool{},
 		NamespaceLabels: map[string]map[string]string{}, Now: time.Now(),
 	}
 }

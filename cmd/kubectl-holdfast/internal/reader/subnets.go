@@ -9,11 +9,12 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
@@ -103,9 +104,9 @@ func (l *addressRecordsLoader) loadAddressesOfPods(ctx context.Context, r *subne
 
 // loadWorkloads adds the workloads of one kind to the view. An operator's kind that is not installed has none.
 func (l *addressRecordsLoader) loadWorkloads(ctx context.Context, client dynamic.Interface, v *subnetview.Cluster, kind application.Kind, namespace string) error {
-	var workloads []*application.Workload
+	var workloads []*subnetdemand.Workload
 	err := kube.ForEachListed(ctx, client.Resource(kind.GroupVersionResource()).Namespace(namespace).List, metav1.ListOptions{},
-		func(u *unstructured.Unstructured) { workloads = append(workloads, kind.Decode(u)) })
+		func(u *unstructured.Unstructured) { workloads = append(workloads, subnetdemand.Decode(kind, u)) })
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err
 	}

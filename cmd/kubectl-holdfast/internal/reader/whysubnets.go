@@ -16,9 +16,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // unknownUID stands for the UID of a workload that does not exist yet. It becomes the end of a pool's name.
@@ -133,7 +134,7 @@ func (l *addressRecordsLoader) refuseNewConflicts(conflicts, earlier map[subnetv
 
 // nextCreationTime returns a time at which a new workload is younger than all stored ones, because the plan serves
 // the oldest first. Stored times have whole seconds, and come from another clock than now.
-func nextCreationTime(now time.Time, stored map[application.ID]*application.Workload) time.Time {
+func nextCreationTime(now time.Time, stored map[application.ID]*subnetdemand.Workload) time.Time {
 	for _, w := range stored {
 		if later := w.CreationTimestamp.Add(time.Second); later.After(now) {
 			now = later
@@ -175,7 +176,7 @@ func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) er
 				return err
 			}
 		}
-		v.Workloads[id], inFiles[id] = kind.Decode(object), true
+		v.Workloads[id], inFiles[id] = subnetdemand.Decode(kind, object), true
 		inFiles[v.Workloads[id].Parent] = true
 	}
 	needsController := false

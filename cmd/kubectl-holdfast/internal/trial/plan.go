@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -200,7 +201,7 @@ func poolsOfPodIn(pods []*corev1.Pod, inputs *why.PoolChoiceInputs, network stri
 			if why.MultusNetworkOfInterface(decoded, ifname, inputs.Settings.ClusterNetwork) != network {
 				continue
 			}
-			in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, Pools: inputs.Pools, Namespace: &metav1.PartialObjectMetadata{}}
+			in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, Pools: inputs.Pools, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{}}
 			pools, _ := in.NamedPools()
 			for _, pool := range pools {
 				names = append(names, pool.Name)

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -172,7 +173,7 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
 	s := &in.Settings
 	i := &podInterface{expired: in.Expired, input: selection.Input{
-		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
+		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Sources: feature.PoolSources(), Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
 		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, RoutedNetwork: s.RoutedNetwork, InstallNamespace: s.InstallNamespace,
 	}}
 	if name, err := i.input.Network(); err == nil {

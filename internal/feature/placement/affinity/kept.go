@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -28,7 +28,7 @@ func (in *Inputs) keptAddresses(pod *selection.Pod) (kept []keptAddress) {
 		return nil
 	}
 	for _, a := range e.Addresses {
-		if !dranet.IsDRAInterfaceName(a.Interface) {
+		if !dra.IsInterface(a.Interface) {
 			kept = append(kept, keptAddress{selection.KeptInEndpoint(&e, a, ""), e.Node})
 		}
 	}

@@ -9,27 +9,19 @@ package dranet
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-const (
-	// Driver is DRANET's driver name in ResourceClaims.
-	Driver = "dra.net"
-	// InterfaceNamePrefix starts the made-up interface name under which Holdfast records a NIC from DRANET.
-	// It cannot collide with a real interface name, which never contains a colon.
-	InterfaceNamePrefix = "dra:"
-	// maxInterfaceNameLength is the maximum length of an interface name in an IPBlock.
-	maxInterfaceNameLength = 15
-)
+// Driver is DRANET's driver name in ResourceClaims.
+const Driver = "dra.net"
 
 // ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
 // ReleaseProfileConfig, which sends only its UID.
@@ -96,14 +88,6 @@ type routingRule struct {
 // ResourceClaim is allocated.
 type NIC struct{ Interface, Device, Profile string }
 
-// IsDRAInterfaceName reports whether a recorded interface name stands for a DRANET NIC.
-func IsDRAInterfaceName(ifname string) bool { return strings.HasPrefix(ifname, InterfaceNamePrefix) }
-
-// HasAnsweredNIC reports whether one of a pod's journal entries has answered a request for a NIC.
-func HasAnsweredNIC(entries []lease.Entry) bool {
-	return slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Answered() && IsDRAInterfaceName(e.Owner.Interface) })
-}
-
 // PoolNamesInProfile splits a DRANET profile, which is a comma-separated list of pool names.
 func PoolNamesInProfile(profile string) []string {
 	return strings.Fields(strings.ReplaceAll(profile, ",", " "))
@@ -116,13 +100,13 @@ func (c *ResourceClaim) NICs() (nics []NIC) {
 	allocated, seen := &c.Status.Allocation.Devices, map[string]int{}
 	for _, r := range allocated.Results {
 		if r.Driver == Driver {
-			nics = append(nics, NIC{nicInterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
+			nics = append(nics, NIC{dra.InterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
 			seen[r.Request]++
 		}
 	}
 	if len(allocated.Results) == 0 {
 		for _, r := range c.Spec.Devices.Requests {
-			nics = append(nics, NIC{Interface: nicInterfaceName(name, r.Name, 0), Profile: c.Spec.Devices.profileForRequest(r.Name)})
+			nics = append(nics, NIC{Interface: dra.InterfaceName(name, r.Name, 0), Profile: c.Spec.Devices.profileForRequest(r.Name)})
 		}
 	}
 	return nics
@@ -140,29 +124,6 @@ func (d *ResourceClaimDevices) profileForRequest(request string) string {
 	return ""
 }
 
-// nicInterfaceName returns the interface name of a NIC, dra:RESOURCECLAIM/REQUEST. A name that is too long is
-// shortened to a prefix and a hash.
-func nicInterfaceName(resourceClaim, request string, index int) string {
-	name := InterfaceNamePrefix + resourceClaim + "/" + request
-	if index > 0 {
-		name += "+" + strconv.Itoa(index)
-	}
-	if len(name) <= maxInterfaceNameLength {
-		return name
-	}
-	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceNameLength]
-}
-
-// MayBelongToResourceClaim reports whether ifname may be the recorded name of a NIC of the named
-// ResourceClaim. A true result can be wrong, because a long name is stored as only its first letters and a
-// hash.
-func MayBelongToResourceClaim(ifname, resourceClaim string) bool {
-	start, _, shortened := strings.Cut(ifname, "~")
-	prefix := InterfaceNamePrefix + resourceClaim + "/"
-	matchesShortened := shortened && strings.HasPrefix(prefix, start)
-	return strings.HasPrefix(start, prefix) || matchesShortened
-}
-
 // ReleasesJournalEntry reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e.
 // sandbox is one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the
 // device name. The request does not identify a virtual link that is destroyed or has not yet returned to the
@@ -177,4 +138,20 @@ func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bo
 	}
 	isEntryAddress := func(p netip.Prefix) bool { return p.Addr() == e.Addr }
 	return slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
+}
+
+// PoolsOfProfile is the [selection.Source] of the pools that a ResourceClaim's profile names for a NIC. A missing pool
+// has no known IP version, so its name is listed under both, and causes an error later.
+func PoolsOfProfile(in *selection.Input) (selection.Named, error) {
+	pools := selection.Named{From: "the profile in the ResourceClaim"}
+	for _, name := range in.Profile {
+		pool, ok := in.Pools.Get(name)
+		if !ok || pool.Spec.Family() != 6 {
+			pools.IPv4 = append(pools.IPv4, name)
+		}
+		if !ok || pool.Spec.Family() == 6 {
+			pools.IPv6 = append(pools.IPv6, name)
+		}
+	}
+	return pools, nil
 }

@@ -11,9 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -137,7 +138,7 @@ func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 		func(was *subnetplan.RestoredPod) { r.enqueueUsage(was.Subnets()...) },
 	)}
 	for _, informer := range w.byKind {
-		errs = append(errs, informer.On(func(was, is *application.Workload) { r.workloadChanged(w, was, is) }, func(was *application.Workload) {
+		errs = append(errs, informer.On(func(was, is *subnetdemand.Workload) { r.workloadChanged(w, was, is) }, func(was *subnetdemand.Workload) {
 			if len(r.subnetsWithPoolsOf(was))+len(was.Request.Uses) > 0 {
 				w.rememberDeleted(was, time.Now())
 			}
@@ -148,7 +149,7 @@ func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 	return errors.Join(errs...)
 }
 
-func (r *reconciler) workloadChanged(w *workloads, was, is *application.Workload) {
+func (r *reconciler) workloadChanged(w *workloads, was, is *subnetdemand.Workload) {
 	r.reportAnnotationError(is, is.Err)
 	if was == nil || !was.NeedsSamePools(is) {
 		r.enqueueDemand(slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
@@ -159,7 +160,7 @@ func (r *reconciler) workloadChanged(w *workloads, was, is *application.Workload
 }
 
 // subnetsWithPoolsOf returns the subnets in which a workload or its parent has a pool, whether or not it still names them.
-func (r *reconciler) subnetsWithPoolsOf(w *application.Workload) (names []string) {
+func (r *reconciler) subnetsWithPoolsOf(w *subnetdemand.Workload) (names []string) {
 	for _, pool := range append(r.Caches.Pools.By(application.PoolIndex, w.ID().IndexKey()), r.Caches.Pools.By(application.PoolIndex, w.Parent.IndexKey())...) {
 		names = append(names, pool.Labels[application.LabelSubnet])
 	}

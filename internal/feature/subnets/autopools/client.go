@@ -18,7 +18,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // missingKindInterval is how often the controller looks for an operator's kind that is not installed.
@@ -63,8 +64,8 @@ type workloadClient struct {
 	kind application.Kind
 }
 
-func (c workloadClient) decode(w *storedWorkload) *application.Workload {
-	return c.kind.DecodeFields(w, bounded.NewFields(w.text).Value)
+func (c workloadClient) decode(w *storedWorkload) *subnetdemand.Workload {
+	return subnetdemand.DecodeFields(c.kind, w, bounded.NewFields(w.text).Value)
 }
 
 func (c workloadClient) newRequest(o metav1.ListOptions) *rest.Request {
@@ -77,7 +78,7 @@ func (c workloadClient) newRequest(o metav1.ListOptions) *rest.Request {
 }
 
 // get returns a workload by a quorum read.
-func (c workloadClient) get(ctx context.Context, namespace, name string) (*application.Workload, error) {
+func (c workloadClient) get(ctx context.Context, namespace, name string) (*subnetdemand.Workload, error) {
 	var stored storedWorkload
 	if err := decodeResult(c.newRequest(metav1.ListOptions{}).Namespace(namespace).Name(name).Do(ctx), &stored); err != nil {
 		return nil, err

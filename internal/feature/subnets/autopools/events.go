@@ -9,9 +9,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -70,7 +71,7 @@ func (r *reconciler) reportChange(subnet string, c *subnetplan.Change) {
 }
 
 // reportAnnotationError tells a workload that its annotations are invalid. A nil error ends the report.
-func (r *reconciler) reportAnnotationError(w *application.Workload, err error) {
+func (r *reconciler) reportAnnotationError(w *subnetdemand.Workload, err error) {
 	var warnings []reconcile.LastingEvent
 	if err != nil && !w.Finished {
 		warnings = append(warnings, reconcile.Warning(w.Reference(), "InvalidSubnetAnnotation", "no pool is created or resized: in the pod template, "+err.Error()))

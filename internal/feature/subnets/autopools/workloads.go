@@ -12,9 +12,10 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -29,23 +30,23 @@ const (
 // workloads caches the cluster's workloads and the labels of its namespaces. A workload without a subnet takes only
 // its name and a few numbers.
 type workloads struct {
-	byKind     map[schema.GroupKind]watch.Informer[*application.Workload]
+	byKind     map[schema.GroupKind]watch.Informer[*subnetdemand.Workload]
 	namespaces watch.Informer[*corev1.Namespace]
 	// restored has the pods from a backup that have not started.
 	restored watch.Informer[*subnetplan.RestoredPod]
 
 	mu sync.Mutex
 	// deleted holds the last version of each workload that named a subnet and was deleted lately.
-	deleted map[application.ID]*application.Workload
+	deleted map[application.ID]*subnetdemand.Workload
 }
 
 func newWorkloads(c *kube.Clients, settings *application.Settings) *workloads {
-	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*application.Workload]{}, deleted: map[application.ID]*application.Workload{}}
+	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*subnetdemand.Workload]{}, deleted: map[application.ID]*subnetdemand.Workload{}}
 	for _, kind := range settings.Kinds() {
 		client := workloadClient{c.REST(), kind}
-		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &storedWorkload{}, client.decode, watch.Options[*application.Workload]{
-			Resync: workloadResync, Indexers: cache.TypedIndexers[*application.Workload]{
-				indexBySubnet:      func(w *application.Workload) ([]string, error) { return subnetsOf(w), nil },
+		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &storedWorkload{}, client.decode, watch.Options[*subnetdemand.Workload]{
+			Resync: workloadResync, Indexers: cache.TypedIndexers[*subnetdemand.Workload]{
+				indexBySubnet:      func(w *subnetdemand.Workload) ([]string, error) { return subnetsOf(w), nil },
 				indexByApplication: shortenedID,
 				indexByParent:      parentID,
 			}})
@@ -63,7 +64,7 @@ func newWorkloads(c *kube.Clients, settings *application.Settings) *workloads {
 }
 
 // subnetsOf returns the subnets that a workload names. The workload may be nil.
-func subnetsOf(w *application.Workload) (names []string) {
+func subnetsOf(w *subnetdemand.Workload) (names []string) {
 	if w != nil {
 		for _, use := range w.Request.Uses {
 			names = append(names, use.Subnet)
@@ -73,14 +74,14 @@ func subnetsOf(w *application.Workload) (names []string) {
 }
 
 // shortenedID indexes the workloads whose application has another name. The cache's own key finds all others.
-func shortenedID(w *application.Workload) ([]string, error) {
+func shortenedID(w *subnetdemand.Workload) ([]string, error) {
 	if id := w.ID(); id.Name != w.Name {
 		return []string{id.Namespace + "/" + id.Name}, nil
 	}
 	return nil, nil
 }
 
-func parentID(w *application.Workload) ([]string, error) {
+func parentID(w *subnetdemand.Workload) ([]string, error) {
 	if w.Parent == (application.ID{}) {
 		return nil, nil
 	}
@@ -106,7 +107,7 @@ func (w *workloads) run(ctx context.Context, synced func()) {
 }
 
 // naming returns the workloads that name a subnet.
-func (w *workloads) naming(subnet string) (all []*application.Workload) {
+func (w *workloads) naming(subnet string) (all []*subnetdemand.Workload) {
 	for _, informer := range w.byKind {
 		if informer.HasSynced() {
 			all = append(all, informer.By(indexBySubnet, subnet)...)
@@ -115,8 +116,8 @@ func (w *workloads) naming(subnet string) (all []*application.Workload) {
 	return all
 }
 
-// find implements [application.Catalog.FindWorkload].
-func (w *workloads) find(id application.ID) (found *application.Workload, known bool) {
+// find implements [subnetdemand.Catalog.FindWorkload].
+func (w *workloads) find(id application.ID) (found *subnetdemand.Workload, known bool) {
 	informer, ok := w.byKind[id.GroupKind()]
 	if known = ok && informer.HasSynced(); known {
 		key := id.Namespace + "/" + id.Name
@@ -132,8 +133,8 @@ func (w *workloads) find(id application.ID) (found *application.Workload, known 
 	return w.deleted[id], known
 }
 
-// membersOf implements [application.Catalog.MembersOf].
-func (w *workloads) membersOf(id application.ID) (members []*application.Workload) {
+// membersOf implements [subnetdemand.Catalog.MembersOf].
+func (w *workloads) membersOf(id application.ID) (members []*subnetdemand.Workload) {
 	for _, informer := range w.byKind {
 		members = append(members, informer.By(indexByParent, id.IndexKey())...)
 	}
@@ -149,7 +150,7 @@ func (w *workloads) namespaceLabels(name string) (map[string]string, bool) {
 }
 
 // rememberDeleted keeps the last version of a deleted workload.
-func (w *workloads) rememberDeleted(last *application.Workload, now time.Time) {
+func (w *workloads) rememberDeleted(last *subnetdemand.Workload, now time.Time) {
 	deleted := *last
 	deleted.DeletionTimestamp = &metav1.Time{Time: now}
 	w.mu.Lock()
@@ -165,7 +166,7 @@ func (w *workloads) rememberDeleted(last *application.Workload, now time.Time) {
 func (w *workloads) forgetDeleted(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.deleted, func(_ application.ID, deleted *application.Workload) bool {
+	maps.DeleteFunc(w.deleted, func(_ application.ID, deleted *subnetdemand.Workload) bool {
 		return now.Sub(deleted.DeletionTimestamp.Time) > subnetplan.RestoreGrace
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"go4.org/netipx"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // grantRequests gives each requested address to the pool of its application. While that has no pool, the address is

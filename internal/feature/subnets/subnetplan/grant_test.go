@@ -12,14 +12,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 func host(n byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 6, 0, n}) }
 
-func (s *site) statefulSet(name string, replicas int64) *application.Workload {
+func (s *site) statefulSet(name string, replicas int64) *subnetdemand.Workload {
 	w := s.deploy(name, replicas)
 	w.Kind = "StatefulSet"
 	return w

@@ -12,8 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -33,25 +34,25 @@ func newSite(t testing.TB, ips ...string) *site {
 		Subnet:          &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: ips}},
 		NamespaceLabels: func(name string) (map[string]string, bool) { return map[string]string{"team": name}, true },
 	}}
-	s.FindWorkload = func(id application.ID) (*application.Workload, bool) {
-		if i := slices.IndexFunc(s.Workloads, func(w *application.Workload) bool { return w.Name == id.Name && w.ID() == id }); i >= 0 {
+	s.FindWorkload = func(id application.ID) (*subnetdemand.Workload, bool) {
+		if i := slices.IndexFunc(s.Workloads, func(w *subnetdemand.Workload) bool { return w.Name == id.Name && w.ID() == id }); i >= 0 {
 			return s.Workloads[i], true
 		}
 		return nil, true
 	}
-	s.MembersOf = func(id application.ID) []*application.Workload {
-		return slices.DeleteFunc(slices.Clone(s.Workloads), func(w *application.Workload) bool { return w.Parent != id })
+	s.MembersOf = func(id application.ID) []*subnetdemand.Workload {
+		return slices.DeleteFunc(slices.Clone(s.Workloads), func(w *subnetdemand.Workload) bool { return w.Parent != id })
 	}
 	return s
 }
 
 // deploy creates a Deployment in namespace shop, a second after the last one.
-func (s *site) deploy(name string, replicas int64) *application.Workload {
+func (s *site) deploy(name string, replicas int64) *subnetdemand.Workload {
 	s.Now = s.Now.Add(time.Second)
-	w := &application.Workload{
+	w := &subnetdemand.Workload{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"},
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(fmt.Sprint("uid-", s.Now.Unix()%100000)), CreationTimestamp: metav1.NewTime(s.Now)},
-		Demand:     application.Demand{Replicas: replicas},
+		Demand:     subnetdemand.Demand{Replicas: replicas},
 		Request:    application.Request{Uses: []application.Use{{Subnet: "lan", Interface: "eth0", IPVersion: s.Subnet.Spec.AsPool().Family()}}, Reclaim: true},
 	}
 	s.Workloads = append(s.Workloads, w)
@@ -59,10 +60,10 @@ func (s *site) deploy(name string, replicas int64) *application.Workload {
 }
 
 // delete deletes a workload under the eyes of the controller. lose deletes it unseen.
-func (s *site) delete(w *application.Workload) { w.DeletionTimestamp = &metav1.Time{Time: s.Now} }
+func (s *site) delete(w *subnetdemand.Workload) { w.DeletionTimestamp = &metav1.Time{Time: s.Now} }
 
-func (s *site) lose(w *application.Workload) {
-	s.Workloads = slices.DeleteFunc(s.Workloads, func(other *application.Workload) bool { return other == w })
+func (s *site) lose(w *subnetdemand.Workload) {
+	s.Workloads = slices.DeleteFunc(s.Workloads, func(other *subnetdemand.Workload) bool { return other == w })
 }
 
 func (s *site) writePool(name string, ips ...string) {

@@ -12,11 +12,12 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // create decodes and adds a workload. Its pods name the subnet, and have a label with the end of its name.
-func (s *site) create(kind, name, owner, spec, label string) *application.Workload {
+func (s *site) create(kind, name, owner, spec, label string) *subnetdemand.Workload {
 	s.Helper()
 	s.Now = s.Now.Add(time.Second)
 	kinds := new(application.Settings).Kinds()
@@ -29,7 +30,7 @@ func (s *site) create(kind, name, owner, spec, label string) *application.Worklo
 		s.Fatal(err)
 	}
 	object.SetCreationTimestamp(metav1.NewTime(s.Now))
-	s.Workloads = append(s.Workloads, k.Decode(&object))
+	s.Workloads = append(s.Workloads, subnetdemand.Decode(k, &object))
 	return s.Workloads[len(s.Workloads)-1]
 }
 
@@ -57,7 +58,7 @@ func TestJobUsesThePoolOfTheCronJobThatOwnsItUnderAnyName(t *testing.T) {
 }
 
 func TestRolloutHasOnePoolForAllItsRevisions(t *testing.T) {
-	s, last := newSite(t, "10.6.0.1-10.6.0.20"), &application.Workload{}
+	s, last := newSite(t, "10.6.0.1-10.6.0.20"), &subnetdemand.Workload{}
 	for _, hash := range []string{"a", "b", "c"} {
 		next := s.create("ReplicaSet", "web-"+hash, "{apiVersion: argoproj.io/v1alpha1, kind: Rollout, name: web, uid: web, controller: true}", "replicas: 3", "rollouts-pod-template-hash")
 		s.settle()

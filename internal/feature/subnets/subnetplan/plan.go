@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // State is everything that the automatic pools of one subnet depend on. [Make] changes nothing in it.
@@ -26,8 +27,8 @@ type State struct {
 	// IsDistantPool reports whether a pool that Pools need not list has a name. It is nil if Pools lists all.
 	IsDistantPool func(name string) bool
 	// Workloads lists the workloads that name the subnet.
-	Workloads []*application.Workload
-	application.Catalog
+	Workloads []*subnetdemand.Workload
+	subnetdemand.Catalog
 	// NamespaceLabels returns the labels of a namespace, or false if they are unknown.
 	NamespaceLabels func(namespace string) (map[string]string, bool)
 	Usage           Usage
@@ -68,7 +69,7 @@ func (p *Plan) RecheckNoLaterThan(t time.Time) {
 type Change struct {
 	Was, Is *v2beta1.SpiderIPPool
 	// Workload is the version of the workload from which the change follows, or nil if there is none.
-	Workload *application.Workload
+	Workload *subnetdemand.Workload
 	// Added and Removed are the addresses that the pool gains and loses.
 	Added, Removed Set
 	// NeedsSurvey is set if endpoints request added addresses. The pool's survey pins them before any pod gets one.
@@ -82,7 +83,7 @@ type pool struct {
 	stored, next *v2beta1.SpiderIPPool
 	had, has     Set
 	key          application.PoolKey
-	workload     *application.Workload
+	workload     *subnetdemand.Workload
 	// wanted is set if the pool serves one of its workload's interfaces.
 	wanted, deleted bool
 	// terminating is set for an automatic pool that is being deleted. It serves no new pod.
@@ -112,7 +113,7 @@ type planner struct {
 	served              []*pool
 	servedOfApplication map[application.ID][]*pool
 	servedOfNamespace   map[string][]*pool
-	found               map[application.ID]*application.Workload
+	found               map[application.ID]*subnetdemand.Workload
 	// foreign holds the addresses from another IPAM. granted and requested hold those of the requests that are not
 	// refused, and setAside counts those of them that are in no pool.
 	foreign, requested Set
@@ -131,7 +132,7 @@ type planner struct {
 // Make returns the plan for a subnet.
 func Make(s *State) Plan {
 	p := &planner{
-		State: *s, names: map[string]bool{}, byKey: map[application.PoolKey]*pool{}, found: map[application.ID]*application.Workload{}, granted: map[netip.Addr]bool{},
+		State: *s, names: map[string]bool{}, byKey: map[application.PoolKey]*pool{}, found: map[application.ID]*subnetdemand.Workload{}, granted: map[netip.Addr]bool{},
 		servedOfApplication: map[application.ID][]*pool{}, servedOfNamespace: map[string][]*pool{},
 		ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}, poolsOfNamespace: map[string]int64{},
 	}

@@ -14,7 +14,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -220,7 +221,7 @@ func TestPoolOfAnUnknownKindIsLeftAlone(t *testing.T) {
 	web := s.deploy("web", 1)
 	s.settle()
 	s.lose(web)
-	s.Now, s.FindWorkload = s.Now.Add(time.Hour), func(application.ID) (*application.Workload, bool) { return nil, false }
+	s.Now, s.FindWorkload = s.Now.Add(time.Hour), func(application.ID) (*subnetdemand.Workload, bool) { return nil, false }
 	s.want("web=1-2")
 }
 

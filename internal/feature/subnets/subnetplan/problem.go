@@ -4,7 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // These are the reasons of problems, and of the events that report them.
@@ -18,16 +19,16 @@ const (
 
 // Problem says why a workload does not get the addresses that it needs, and what the user can do.
 type Problem struct {
-	Workload        *application.Workload
+	Workload        *subnetdemand.Workload
 	Reason, Message string
 }
 
-func (p *planner) report(w *application.Workload, reason, format string, args ...any) {
+func (p *planner) report(w *subnetdemand.Workload, reason, format string, args ...any) {
 	p.Problems = append(p.Problems, Problem{Workload: w, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
 // reportUnusableSubnet reports a problem and returns true if no pool can be taken from the subnet for the use.
-func (p *planner) reportUnusableSubnet(w *application.Workload, use application.Use) bool {
+func (p *planner) reportUnusableSubnet(w *subnetdemand.Workload, use application.Use) bool {
 	switch {
 	case errors.Is(p.invalid, errNoSubnet):
 		p.report(w, ReasonSubnetUnusable, "SpiderSubnet %s does not exist, so no pool is created or resized: create it, or correct annotation %s", p.Name, w.Request.Source)

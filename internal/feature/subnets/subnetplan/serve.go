@@ -11,8 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 const (
@@ -30,8 +31,8 @@ var errNoSubnet = errors.New("the SpiderSubnet does not exist")
 // serveApplications finds the applications of the workloads that name the subnet, and serves the oldest first.
 func (p *planner) serveApplications() {
 	var keys []application.PoolKey
-	workloads, members := map[application.PoolKey]*application.Workload{}, map[application.PoolKey][]*application.Workload{}
-	for _, w := range slices.SortedFunc(slices.Values(p.Workloads), application.CompareAge) {
+	workloads, members := map[application.PoolKey]*subnetdemand.Workload{}, map[application.PoolKey][]*subnetdemand.Workload{}
+	for _, w := range slices.SortedFunc(slices.Values(p.Workloads), subnetdemand.CompareAge) {
 		for _, use := range w.Request.Uses {
 			if use.Subnet != p.Name || !p.isEnabled(use.IPVersion) {
 				continue
@@ -56,7 +57,7 @@ func (p *planner) serveApplications() {
 }
 
 // find returns the workload of an application. It is nil if it is unknown.
-func (p *planner) find(id application.ID) (w *application.Workload, known bool) {
+func (p *planner) find(id application.ID) (w *subnetdemand.Workload, known bool) {
 	if w, known = p.found[id]; known {
 		return w, true
 	}
@@ -68,7 +69,7 @@ func (p *planner) find(id application.ID) (w *application.Workload, known bool) 
 }
 
 // serve finds or makes a workload's pool for one use of the subnet, and decides its size.
-func (p *planner) serve(w *application.Workload, key application.PoolKey, members []*application.Workload) {
+func (p *planner) serve(w *subnetdemand.Workload, key application.PoolKey, members []*subnetdemand.Workload) {
 	open, known := p.isOpenTo(w.Namespace)
 	if !open && known {
 		p.report(w, ReasonSubnetClosed, "SpiderSubnet %s is closed to namespace %s, so new pods get no address from it: name another subnet, "+
@@ -83,8 +84,8 @@ func (p *planner) serve(w *application.Workload, key application.PoolKey, member
 		return
 	}
 	if target == nil {
-		target = &pool{next: application.NewPool(w, key.Use), key: key}
-		target.next.Name = application.PoolName(w, key.Use, func(name string) bool { return p.names[name] || p.IsDistantPool != nil && p.IsDistantPool(name) })
+		target = &pool{next: subnetdemand.NewPool(w, key.Use), key: key}
+		target.next.Name = subnetdemand.PoolName(w, key.Use, func(name string) bool { return p.names[name] || p.IsDistantPool != nil && p.IsDistantPool(name) })
 		p.pools, p.byKey[key], p.names[target.next.Name] = append(p.pools, target), target, true
 		p.describeWorkload(target, w, members)
 	} else if !p.isInNetwork(target) {
@@ -133,7 +134,7 @@ func (p *planner) isInNetwork(pool *pool) bool {
 }
 
 // describeWorkload writes the workload's UID, settings and Jobs into its pool.
-func (p *planner) describeWorkload(pool *pool, w *application.Workload, members []*application.Workload) {
+func (p *planner) describeWorkload(pool *pool, w *subnetdemand.Workload, members []*subnetdemand.Workload) {
 	pool.wanted, pool.workload = true, w
 	pool.next.Labels[application.LabelUID] = string(w.UID)
 	pool.next.Labels[application.LabelReclaim] = strconv.FormatBool(w.Request.Reclaim)
@@ -143,7 +144,7 @@ func (p *planner) describeWorkload(pool *pool, w *application.Workload, members 
 	}
 	metav1.SetMetaDataAnnotation(&pool.next.ObjectMeta, application.SizeAnnotation, size.String())
 	delete(pool.next.Annotations, application.JobsAnnotation)
-	if jobs := application.ListJobs(members, p.Now); jobs != "" {
+	if jobs := subnetdemand.ListJobs(members, p.Now); jobs != "" {
 		pool.next.Annotations[application.JobsAnnotation] = jobs
 	}
 }

@@ -2,7 +2,7 @@ package subnetplan
 
 import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // dropUseless finds the addresses that do not count for a pool, and drops those of them that are unused.

@@ -8,7 +8,7 @@ import (
 
 	"go4.org/netipx"
 
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // SurplusLifetime is how long a pool keeps addresses that its application does not need. Firewall rules name the

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // ownersValue is the Helm value that lists the kinds of operators.
@@ -60,7 +61,7 @@ func (c *Cluster) NeedsNoAddress(id application.ID) bool {
 	return w.Finished || w.WantedAddresses(c.Settings.SpareAddresses) == 0
 }
 
-func isGone(w *application.Workload) bool { return w == nil || w.DeletionTimestamp != nil }
+func isGone(w *subnetdemand.Workload) bool { return w == nil || w.DeletionTimestamp != nil }
 
 // problemsOf returns the messages of the events that the controller gives an application about one subnet.
 func (c *Cluster) problemsOf(id application.ID, subnet string) (messages []string) {

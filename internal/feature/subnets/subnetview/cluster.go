@@ -13,8 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // Cluster holds the objects that decide how subnets are divided. Its methods cache the plans, so the fields must
@@ -28,7 +29,7 @@ type Cluster struct {
 	Pools   map[string]*v2beta1.SpiderIPPool
 	// Workloads holds the workloads that were read. A workload that is missing from it does not exist only if
 	// Listed has its kind.
-	Workloads map[application.ID]*application.Workload
+	Workloads map[application.ID]*subnetdemand.Workload
 	Listed    map[Listing]bool
 	// NamespaceLabels holds the labels of the namespaces that were read.
 	NamespaceLabels map[string]map[string]string
@@ -37,7 +38,7 @@ type Cluster struct {
 	NoController bool
 	Now          time.Time
 
-	members func(application.ID) []*application.Workload
+	members func(application.ID) []*subnetdemand.Workload
 	usage   *subnetplan.Usage
 	plans   map[string]*subnetplan.Plan
 }
@@ -48,11 +49,11 @@ type Listing struct {
 	Namespace string
 }
 
-func (c *Cluster) catalog() application.Catalog {
+func (c *Cluster) catalog() subnetdemand.Catalog {
 	if c.members == nil {
-		c.members = application.IndexMembers(c.Workloads)
+		c.members = subnetdemand.IndexMembers(c.Workloads)
 	}
-	return application.Catalog{MembersOf: c.members, FindWorkload: func(id application.ID) (*application.Workload, bool) {
+	return subnetdemand.Catalog{MembersOf: c.members, FindWorkload: func(id application.ID) (*subnetdemand.Workload, bool) {
 		w := c.Workloads[id]
 		return w, w != nil || c.Listed[Listing{Kind: id.GroupKind()}] || c.Listed[Listing{id.GroupKind(), id.Namespace}]
 	}}

@@ -12,7 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/application"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -25,7 +26,7 @@ func webKey() application.PoolKey {
 	}
 }
 
-func (c *Cluster) web() *application.Workload { return c.Workloads[webKey().Application] }
+func (c *Cluster) web() *subnetdemand.Workload { return c.Workloads[webKey().Application] }
 
 func subnetWith(name, network string, ips ...string) *v2beta1.SpiderSubnet {
 	return &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.SubnetSpec{Subnet: network, IPs: ips}}
@@ -38,14 +39,14 @@ func poolWith(name, network string, ips ...string) *v2beta1.SpiderIPPool {
 // newCluster has a subnet of ten addresses, and a Deployment of two replicas that has no pool yet.
 func newCluster() *Cluster {
 	key := webKey()
-	web := &application.Workload{
+	web := &subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "12345"},
-		Demand: application.Demand{Replicas: 2}, Request: application.Request{Uses: []application.Use{key.Use}, Reclaim: true},
+		Demand: subnetdemand.Demand{Replicas: 2}, Request: application.Request{Uses: []application.Use{key.Use}, Reclaim: true},
 	}
 	return &Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}, Now: time.Unix(1e9, 0),
 		Subnets: map[string]*v2beta1.SpiderSubnet{"lan": subnetWith("lan", "10.6.0.0/16", "10.6.0.10-10.6.0.19")}, Pools: map[string]*v2beta1.SpiderIPPool{},
-		Workloads: map[application.ID]*application.Workload{key.Application: web}, Listed: map[Listing]bool{{Kind: key.Application.GroupKind()}: true},
+		Workloads: map[application.ID]*subnetdemand.Workload{key.Application: web}, Listed: map[Listing]bool{{Kind: key.Application.GroupKind()}: true},
 	}
 }
 

@@ -1,4 +1,9 @@
-package application
+// Package subnetdemand says what applications ask of SpiderSubnets. A workload object says how many pods it runs
+// (workload.go, members.go), and so how large its automatic pools have to be (pool.go). A pod that names a subnet gets
+// its addresses from these pools (source.go).
+//
+// The package contains only pure functions. Package subnetplan decides which addresses each pool has.
+package subnetdemand
 
 import (
 	"cmp"
@@ -14,6 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // Workload is what decides the automatic pools of a workload object. An informer caches this form.
@@ -23,12 +30,12 @@ type Workload struct {
 	metav1.ObjectMeta
 	Demand
 	// Request is the zero value if the workload asks for no pool, or if Err is set.
-	Request Request
+	Request application.Request
 	// Err says why the annotations of the pod template are invalid.
 	Err error
 	// Parent is the application of which the workload is a member, or zero. parentUID is empty until that
 	// parent owns it.
-	Parent    ID
+	Parent    application.ID
 	parentUID types.UID
 	// StandIn is the ReplicaSet from which the workload was derived, or nil if it was read itself.
 	StandIn *Workload
@@ -56,7 +63,7 @@ func (w *Workload) IsRunning() bool { return w != nil && w.DeletionTimestamp == 
 
 // HasScaledAway reports whether a pod's name has an ordinal that its StatefulSet does not run.
 func (w *Workload) HasScaledAway(pod string) bool {
-	_, suffix := cutLastPart(pod)
+	suffix := pod[strings.LastIndexByte(pod, '-')+1:]
 	ordinal, err := strconv.ParseInt(suffix, 10, 64)
 	isWanted := ordinal >= w.FirstOrdinal && ordinal < w.FirstOrdinal+w.Replicas
 	return err == nil && w.APIVersion == "apps/v1" && w.Kind == "StatefulSet" && !isWanted
@@ -71,7 +78,9 @@ func CompareAge(x, y *Workload) int {
 func (w *Workload) Invalidate(reason error) { w.Err = reason }
 
 // ID returns the workload's application.
-func (w *Workload) ID() ID { return NewID(w.APIVersion, w.Kind, w.Namespace, w.Name) }
+func (w *Workload) ID() application.ID {
+	return application.NewID(w.APIVersion, w.Kind, w.Namespace, w.Name)
+}
 
 // Reference returns the reference to the workload for an event.
 func (w *Workload) Reference() corev1.ObjectReference {
@@ -96,7 +105,7 @@ func (w *Workload) NeedsSamePools(other *Workload) bool {
 	return sameRequest && w.UID == other.UID && w.Parent == other.Parent && w.parentUID == other.parentUID && w.Demand == other.Demand && w.DeletionTimestamp.Equal(other.DeletionTimestamp)
 }
 
-// WantedAddresses returns the size of each of the workload's pools. spare is [Settings.SpareAddresses]. Without
+// WantedAddresses returns the size of each of the workload's pools. spare is [application.Settings.SpareAddresses]. Without
 // a stated size, a pool always has room for a rolling update, so that the update needs no controller.
 func (w *Workload) WantedAddresses(spare int64) int64 {
 	switch size := w.Request.Size; {
@@ -115,16 +124,16 @@ func (w *Workload) WantedAddresses(spare int64) int64 {
 
 // Decode returns the workload in an object of the kind. The workload asks for no pool if its pods use the host's
 // network, or if it is the ReplicaSet of a Deployment, which says all that matters.
-func (k Kind) Decode(object *unstructured.Unstructured) *Workload {
-	return k.DecodeFields(object, func(path ...string) any {
+func Decode(k application.Kind, object *unstructured.Unstructured) *Workload {
+	return DecodeFields(k, object, func(path ...string) any {
 		value, _, _ := unstructured.NestedFieldNoCopy(object.Object, path...) // A value of another type counts as missing.
 		return value
 	})
 }
 
-// DecodeFields is [Kind.Decode] for an object of which only the metadata is decoded. valueAt returns the value of a
+// DecodeFields is [Decode] for an object of which only the metadata is decoded. valueAt returns the value of a
 // field, or nil.
-func (k Kind) DecodeFields(object metav1.Object, valueAt func(path ...string) any) *Workload {
+func DecodeFields(k application.Kind, object metav1.Object, valueAt func(path ...string) any) *Workload {
 	w := &Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion, Kind: k.Kind},
 		ObjectMeta: metav1.ObjectMeta{
@@ -133,20 +142,20 @@ func (k Kind) DecodeFields(object metav1.Object, valueAt func(path ...string) an
 		},
 	}
 	f := fields(valueAt)
-	w.Demand = k.demand(f)
+	w.Demand = demandOf(k, f)
 	template := strings.TrimSuffix(k.Annotations, ".metadata.annotations")
-	w.readParent(metav1.GetControllerOfNoCopy(object), f.strings(template+".metadata.labels", appsv1.DefaultDeploymentUniqueLabelKey, rolloutHashLabel))
+	w.readParent(metav1.GetControllerOfNoCopy(object), f.strings(template+".metadata.labels", appsv1.DefaultDeploymentUniqueLabelKey, application.RolloutHashLabel))
 	if w.Parent.Kind == "Deployment" && w.parentUID != "" {
-		w.Parent, w.parentUID = ID{}, ""
+		w.Parent, w.parentUID = application.ID{}, ""
 	} else if f.value(template+".spec.hostNetwork") != true {
-		w.Request, w.Err = ParseRequest(f.strings(k.Annotations, SubnetAnnotation, SubnetListAnnotation, SizeAnnotation, ReclaimAnnotation))
-		w.Restored = len(w.Request.Uses) > 0 && f("metadata", "labels", RestoreLabel) != nil
+		w.Request, w.Err = application.ParseRequest(f.strings(k.Annotations, application.SubnetAnnotation, application.SubnetListAnnotation, application.SizeAnnotation, application.ReclaimAnnotation))
+		w.Restored = len(w.Request.Uses) > 0 && f("metadata", "labels", application.RestoreLabel) != nil
 	}
 	return w
 }
 
 // demand reads the number of pods from an object. A missing field has Kubernetes' default, as in a manifest.
-func (k Kind) demand(f fields) (d Demand) {
+func demandOf(k application.Kind, f fields) (d Demand) {
 	d.Replicas = f.number(cmp.Or(k.Replicas, ".spec.replicas"), 1)
 	d.Updating = f.number(".status.replicas", 0) > f.number(".status.updatedReplicas", math.MaxInt32)
 	d.Unobserved = f.number(".status.observedGeneration", math.MaxInt32) < f.number(".metadata.generation", 0)
@@ -181,13 +190,13 @@ func (k Kind) demand(f fields) (d Demand) {
 type fields func(path ...string) any
 
 // value returns the value at a path, or nil.
-func (f fields) value(path string) any { return f(fieldNames(path)...) }
+func (f fields) value(path string) any { return f(application.FieldNames(path)...) }
 
 // strings returns some keys of the map at a path.
 func (f fields) strings(path string, keys ...string) map[string]string {
 	values := map[string]string{}
 	for _, key := range keys {
-		if value, ok := f(append(fieldNames(path), key)...).(string); ok {
+		if value, ok := f(append(application.FieldNames(path), key)...).(string); ok {
 			values[key] = value
 		}
 	}

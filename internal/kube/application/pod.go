@@ -8,6 +8,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -22,10 +23,11 @@ const (
 	// RestoreLabel is on each object that Velero restores. Velero drops the object's owners.
 	RestoreLabel = "velero.io/restore-name"
 
-	rolloutAPIVersion = "argoproj.io/v1alpha1"
-	rolloutHashLabel  = "rollouts-pod-template-hash"
-	// scheduleTolerance is how far the time in the name of a CronJob's Job may be from the creation of its pod.
-	scheduleTolerance = 48 * time.Hour
+	// RolloutAPIVersion and RolloutHashLabel belong to Argo's Rollouts.
+	RolloutAPIVersion = "argoproj.io/v1alpha1"
+	RolloutHashLabel  = "rollouts-pod-template-hash"
+	// ScheduleTolerance is how far the time in the name of a CronJob's Job may be from the creation of its pod.
+	ScheduleTolerance = 48 * time.Hour
 )
 
 // CandidatesOfPod returns the pod's owner, and then the application that the owner's name indicates, if any. The
@@ -37,10 +39,10 @@ func CandidatesOfPod(pod *corev1.Pod) []ID {
 	}
 	id, parent := NewID(owner.APIVersion, owner.Kind, pod.Namespace, owner.Name), ID{}
 	switch {
-	case id.isReplicaSet():
-		parent = parentOfRevision(pod.Namespace, owner.Name, pod.Labels)
-	case id.isJob():
-		parent = parentOfScheduledRun(id, pod.CreationTimestamp.Time, scheduleTolerance)
+	case id.IsReplicaSet():
+		parent = ParentOfRevision(pod.Namespace, owner.Name, pod.Labels)
+	case id.IsJob():
+		parent = ParentOfScheduledRun(id, pod.CreationTimestamp.Time, ScheduleTolerance)
 	}
 	if parent == (ID{}) {
 		return []ID{id}
@@ -68,28 +70,28 @@ func ownerBeforeBackup(pod *corev1.Pod) *metav1.OwnerReference {
 	case pod.Labels[RestoreLabel] == "" || len(pod.OwnerReferences) > 0 || name == "":
 	case pod.Labels[appsv1.StatefulSetPodNameLabel] == pod.Name:
 		return &metav1.OwnerReference{APIVersion: "apps/v1", Kind: "StatefulSet", Name: name}
-	case parentOfRevision(pod.Namespace, name, pod.Labels) != ID{}:
+	case ParentOfRevision(pod.Namespace, name, pod.Labels) != ID{}:
 		return &metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: name}
 	}
 	return nil
 }
 
-// parentOfRevision returns the Deployment or Rollout that gives a ReplicaSet this name and its pods these labels.
+// ParentOfRevision returns the Deployment or Rollout that gives a ReplicaSet this name and its pods these labels.
 // The result is zero if there is none.
-func parentOfRevision(namespace, replicaSet string, podLabels map[string]string) ID {
+func ParentOfRevision(namespace, replicaSet string, podLabels map[string]string) ID {
 	switch name, suffix := cutLastPart(replicaSet); suffix {
 	case "":
 	case podLabels[appsv1.DefaultDeploymentUniqueLabelKey]:
 		return NewID("apps/v1", "Deployment", namespace, name)
-	case podLabels[rolloutHashLabel]:
-		return NewID(rolloutAPIVersion, "Rollout", namespace, name)
+	case podLabels[RolloutHashLabel]:
+		return NewID(RolloutAPIVersion, "Rollout", namespace, name)
 	}
 	return ID{}
 }
 
-// parentOfScheduledRun returns the CronJob that gives a Job this name at about this time, or zero. Such a name ends
+// ParentOfScheduledRun returns the CronJob that gives a Job this name at about this time, or zero. Such a name ends
 // with the minutes since 1970. A pod that is not stored yet has no time, which fits all such names.
-func parentOfScheduledRun(job ID, at time.Time, tolerance time.Duration) ID {
+func ParentOfScheduledRun(job ID, at time.Time, tolerance time.Duration) ID {
 	const digits = 8
 	name, suffix := cutLastPart(job.Name)
 	minutes, err := strconv.ParseInt(suffix, 10, 32)
@@ -123,3 +125,12 @@ func cutLastPart(name string) (before, after string) {
 	}
 	return "", ""
 }
+
+// IsJob reports whether the workload is a Job.
+func (id ID) IsJob() bool { return id.Group == batchv1.GroupName && id.Kind == "Job" }
+
+// IsReplicaSet reports whether the workload is a ReplicaSet.
+func (id ID) IsReplicaSet() bool { return id.Group == appsv1.GroupName && id.Kind == "ReplicaSet" }
+
+// IsRollout reports whether the application is an Argo Rollout, which gets pools even if its kind is not listed.
+func (id ID) IsRollout() bool { return id.Group == "argoproj.io" && id.Kind == "Rollout" }

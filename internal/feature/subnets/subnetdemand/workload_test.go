@@ -1,4 +1,4 @@
-package application
+package subnetdemand
 
 import (
 	"errors"
@@ -12,17 +12,19 @@ import (
 	metavalidation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // decode returns the workload of a kind in namespace shop. TEMPLATE in the text stands for a pod template that names
 // a subnet.
 func decode(t *testing.T, kind, name, text string) *Workload {
 	t.Helper()
-	settings := Settings{OperatorKinds: &[]Kind{
+	settings := application.Settings{OperatorKinds: &[]application.Kind{
 		{APIVersion: "apps.kruise.io/v1alpha1", Kind: "CloneSet", Resource: "clonesets", MaxSurge: ".spec.updateStrategy.maxSurge"},
 		{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Resource: "clusters", Annotations: ".spec.inheritedMetadata.annotations", Replicas: ".spec.instances"},
 	}}
-	k := settings.Kinds()[slices.IndexFunc(settings.Kinds(), func(k Kind) bool { return k.Kind == kind })]
+	k := settings.Kinds()[slices.IndexFunc(settings.Kinds(), func(k application.Kind) bool { return k.Kind == kind })]
 	text = strings.ReplaceAll(text, "TEMPLATE", "template: {metadata: {ANNOTATIONS}}")
 	text = strings.ReplaceAll(text, "ANNOTATIONS", `annotations: {ipam.spidernet.io/subnet: '{"ipv4": ["lan"]}'}`)
 	manifest, err := yaml.YAMLToJSON([]byte("{apiVersion: " + k.APIVersion + ", kind: " + kind + ", metadata: {namespace: shop, name: " + name +
@@ -31,7 +33,7 @@ func decode(t *testing.T, kind, name, text string) *Workload {
 	if err = errors.Join(err, object.UnmarshalJSON(manifest)); err != nil {
 		t.Fatal(err)
 	}
-	return k.Decode(&object)
+	return Decode(k, &object)
 }
 
 func TestPoolHasRoomForAllPodsThatRunAtOnce(t *testing.T) {
@@ -67,7 +69,7 @@ func TestPoolHasRoomForAllPodsThatRunAtOnce(t *testing.T) {
 func TestStatedSizeIsExceededOnlyForTheSurgeOfAnUpdate(t *testing.T) {
 	atRest := decode(t, "Deployment", "web", "spec: {replicas: 8, TEMPLATE}, status: {replicas: 8, updatedReplicas: 8}")
 	updating := decode(t, "Deployment", "web", "spec: {replicas: 8, TEMPLATE}, status: {replicas: 8}")
-	for size, want := range map[Size][2]int64{
+	for size, want := range map[application.Size][2]int64{
 		{Stated: true}: {8, 10}, {Stated: true, Number: 5}: {13, 13}, {Stated: true, Fixed: true, Number: 5}: {5, 5},
 	} {
 		atRest.Request.Size, updating.Request.Size = size, size
@@ -88,11 +90,11 @@ func TestPodAndItsWorkloadAgreeOnTheApplication(t *testing.T) {
 		{"CloneSet", "web-5d9f", hashed, "CloneSet shop/web-5d9f"},
 	} {
 		w := decode(t, c.kind, c.name, c.text)
-		id, _ := OfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		id, _ := application.OfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", CreationTimestamp: metav1.Unix(29971080*60, 0), Labels: map[string]string{"pod-template-hash": "5d9f"},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: w.APIVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}},
 		}})
-		if hasOwnPool := len(w.Request.Uses) > 0 && w.Parent == (ID{}); id.String() != c.want || hasOwnPool != (id == w.ID()) {
+		if hasOwnPool := len(w.Request.Uses) > 0 && w.Parent == (application.ID{}); id.String() != c.want || hasOwnPool != (id == w.ID()) {
 			t.Errorf("the pods of %s %s belong to %s, want %s; it asks for a pool of its own: %t", c.kind, c.name, id, c.want, hasOwnPool)
 		}
 	}
@@ -109,12 +111,12 @@ func TestPodsInTheHostsNetworkAndFinishedJobsNeedNoPool(t *testing.T) {
 
 func TestPoolHasAValidNameAndLabelsWhateverTheNamesAre(t *testing.T) {
 	free := func(string) bool { return false }
-	if got := PoolName(decode(t, "Deployment", "web", "spec: {}"), Use{"lan", "eth0", 4}, free); got != "auto4-web-eth0-9a2b3" {
+	if got := PoolName(decode(t, "Deployment", "web", "spec: {}"), application.Use{"lan", "eth0", 4}, free); got != "auto4-web-eth0-9a2b3" {
 		t.Errorf("the name is %s, and not Spiderpool's", got)
 	}
-	ids := map[ID]bool{}
+	ids := map[application.ID]bool{}
 	for _, name := range []string{"web", strings.Repeat("a", 63), strings.Repeat("a", 64), strings.Repeat("a", 65), strings.Repeat("a.", 126) + "a", "a" + strings.Repeat("a.", 125) + "a"} {
-		w, use := decode(t, "Deployment", name, "spec: {}"), Use{"lan", "My_net.1", 6}
+		w, use := decode(t, "Deployment", name, "spec: {}"), application.Use{"lan", "My_net.1", 6}
 		pool, first := NewPool(w, use), PoolName(w, use, free)
 		second := PoolName(w, use, func(name string) bool { return name == first })
 		if errs := slices.Concat(validation.IsDNS1123Subdomain(first), validation.IsDNS1123Subdomain(second)); len(errs) > 0 || first == second {
@@ -124,7 +126,7 @@ func TestPoolHasAValidNameAndLabelsWhateverTheNamesAre(t *testing.T) {
 			t.Errorf("the pool of %s has invalid labels: %v", name, errs)
 		}
 		pool.Spec.Subnet = "fd00::/64"
-		if key := KeyOfPool(pool); key != (PoolKey{w.ID(), use}) || ids[key.Application] {
+		if key := application.KeyOfPool(pool); key != (application.PoolKey{w.ID(), use}) || ids[key.Application] {
 			t.Errorf("the pool of %s has the key %v", name, key)
 		}
 		ids[w.ID()] = true
@@ -133,35 +135,35 @@ func TestPoolHasAValidNameAndLabelsWhateverTheNamesAre(t *testing.T) {
 
 func TestMistakeInAnAnnotationIsNamed(t *testing.T) {
 	for _, c := range []struct{ key, value, says string }{
-		{SubnetAnnotation, `lan`, "want JSON like"},
-		{SubnetAnnotation, `{"ipv4": "lan"}`, "want JSON like"},
-		{SubnetAnnotation, `{"v4": ["lan"]}`, "names no subnet"},
-		{SubnetAnnotation, `{"ipv4": ["lan-*"]}`, "not the name of a SpiderSubnet"},
-		{SubnetAnnotation, `{"ipv4": ["a,b=c"]}`, "not the name of a SpiderSubnet"},
-		{SubnetAnnotation, `{"ipv4": ["lan"], "interface": "a/b"}`, "not the name of an interface"},
-		{SubnetListAnnotation, `[]`, "has 0 elements"},
-		{SubnetListAnnotation, "[" + strings.Repeat("{},", 64) + "{}]", "has 65 elements"},
-		{SubnetListAnnotation, `[{"ipv4": ["a"]}, {"ipv4": ["b"]}]`, "has no interface"},
-		{SubnetListAnnotation, `[{"interface": "net1", "ipv4": ["a"]}, {"interface": "net1", "ipv4": ["b"]}]`, "appears twice"},
-		{SizeAnnotation, "-1", "want a number"},
-		{SizeAnnotation, "++1", "want a number"},
-		{SizeAnnotation, "99999999999", "want a number"},
-		{ReclaimAnnotation, "no", `want "true" or "false"`},
+		{application.SubnetAnnotation, `lan`, "want JSON like"},
+		{application.SubnetAnnotation, `{"ipv4": "lan"}`, "want JSON like"},
+		{application.SubnetAnnotation, `{"v4": ["lan"]}`, "names no subnet"},
+		{application.SubnetAnnotation, `{"ipv4": ["lan-*"]}`, "not the name of a SpiderSubnet"},
+		{application.SubnetAnnotation, `{"ipv4": ["a,b=c"]}`, "not the name of a SpiderSubnet"},
+		{application.SubnetAnnotation, `{"ipv4": ["lan"], "interface": "a/b"}`, "not the name of an interface"},
+		{application.SubnetListAnnotation, `[]`, "has 0 elements"},
+		{application.SubnetListAnnotation, "[" + strings.Repeat("{},", 64) + "{}]", "has 65 elements"},
+		{application.SubnetListAnnotation, `[{"ipv4": ["a"]}, {"ipv4": ["b"]}]`, "has no interface"},
+		{application.SubnetListAnnotation, `[{"interface": "net1", "ipv4": ["a"]}, {"interface": "net1", "ipv4": ["b"]}]`, "appears twice"},
+		{application.SizeAnnotation, "-1", "want a number"},
+		{application.SizeAnnotation, "++1", "want a number"},
+		{application.SizeAnnotation, "99999999999", "want a number"},
+		{application.ReclaimAnnotation, "no", `want "true" or "false"`},
 	} {
-		annotations := map[string]string{SubnetAnnotation: `{"ipv4": ["lan"]}`}
+		annotations := map[string]string{application.SubnetAnnotation: `{"ipv4": ["lan"]}`}
 		annotations[c.key] = c.value
-		if _, err := ParseRequest(annotations); err == nil || !strings.Contains(err.Error(), c.key+": ") || !strings.Contains(err.Error(), c.says) {
+		if _, err := application.ParseRequest(annotations); err == nil || !strings.Contains(err.Error(), c.key+": ") || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %s gives the error %v, want %q", c.key, c.value, err, c.says)
 		}
 	}
 }
 
 func TestListOfSubnetsOverridesTheSingleOneAndOnlyFirstNamesCount(t *testing.T) {
-	r, err := ParseRequest(map[string]string{
-		SubnetAnnotation: `{"ipv4": ["other"]}`, SizeAnnotation: "+2", ReclaimAnnotation: "false",
-		SubnetListAnnotation: `[{"interface": "eth0", "ipv4": ["a", "ignored"], "ipv6": ["a6"]}, {"interface": "net1", "ipv6": ["b6"]}]`,
+	r, err := application.ParseRequest(map[string]string{
+		application.SubnetAnnotation: `{"ipv4": ["other"]}`, application.SizeAnnotation: "+2", application.ReclaimAnnotation: "false",
+		application.SubnetListAnnotation: `[{"interface": "eth0", "ipv4": ["a", "ignored"], "ipv6": ["a6"]}, {"interface": "net1", "ipv6": ["b6"]}]`,
 	})
-	want := []Use{{"a", "eth0", 4}, {"a6", "eth0", 6}, {"b6", "net1", 6}}
+	want := []application.Use{{"a", "eth0", 4}, {"a6", "eth0", 6}, {"b6", "net1", 6}}
 	if err != nil || !slices.Equal(r.Uses, want) || r.Size.String() != "+2" || r.Reclaim {
 		t.Errorf("the request is %+v (%v), want %v, +2 and no reclaim", r, err, want)
 	}
@@ -170,7 +172,7 @@ func TestListOfSubnetsOverridesTheSingleOneAndOnlyFirstNamesCount(t *testing.T) 
 func FuzzParseRequest(f *testing.F) {
 	f.Add(`[{"interface": "net1", "ipv4": ["a"], "ipv6": ["b"]}]`, "+1")
 	f.Fuzz(func(t *testing.T, subnets, size string) {
-		r, _ := ParseRequest(map[string]string{SubnetListAnnotation: subnets, SizeAnnotation: size})
+		r, _ := application.ParseRequest(map[string]string{application.SubnetListAnnotation: subnets, application.SizeAnnotation: size})
 		w := &Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Name: "web"}, Request: r}
 		for _, use := range r.Uses {
 			name := PoolName(w, use, func(string) bool { return false })

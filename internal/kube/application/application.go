@@ -1,12 +1,12 @@
-// Package application describes the applications that get an automatic pool: a pool that the controller takes
-// from a SpiderSubnet for one workload, interface and IP version.
+// Package application reads what pods, pools and the settings say about applications. An application is a workload
+// that can have pools of its own, which are called automatic.
 //
-// A pod template asks for such pools by annotations (request.go). A workload object says how many pods it runs
-// (workload.go). A pool's labels name its application (label.go), and the pod's owner reference names the same
-// application or one of its members (pod.go, members.go). So an agent finds a pod's pool in its cache of pools, and
-// watches neither subnets nor workloads.
+// A pod template asks for such pools by annotations (request.go). A pool's labels name its application (label.go), and
+// a pod's owner reference names the same application or one of its members (pod.go). So an agent finds a pod's pool in
+// its cache of pools, and watches neither subnets nor workloads.
 //
-// The package contains only pure functions. Package subnetplan decides which addresses each pool has.
+// The feature subnets makes these pools. They are closed to other applications whoever has made them, so the rules
+// of selection need this package also without that feature.
 package application
 
 import (
@@ -47,10 +47,11 @@ func labelValue(name string) string {
 	if len(name) <= validation.LabelValueMaxLength {
 		return name
 	}
-	return name[:validation.LabelValueMaxLength-hashDigits-1] + "-" + hash(name)[:hashDigits]
+	return name[:validation.LabelValueMaxLength-hashDigits-1] + "-" + Hash(name)[:hashDigits]
 }
 
-func hash(text string) string {
+// Hash returns the SHA-256 of a text, in hexadecimal digits.
+func Hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:])
 }

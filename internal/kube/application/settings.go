@@ -75,7 +75,7 @@ func (s *Settings) Validate() error {
 			return fmt.Errorf("autoPoolOwners: %s is built in, or listed twice: remove it", k.GroupKind())
 		}
 		for _, path := range []string{k.Annotations, k.Replicas, k.MaxSurge} {
-			isPlain := strings.HasPrefix(path, ".") && !strings.ContainsAny(path, `[]{}*\ `) && !slices.Contains(fieldNames(path), "")
+			isPlain := strings.HasPrefix(path, ".") && !strings.ContainsAny(path, `[]{}*\ `) && !slices.Contains(FieldNames(path), "")
 			if path != "" && !isPlain {
 				return fmt.Errorf("autoPoolOwners: path %q of %s: want one like .spec.replicas", path, k.GroupKind())
 			}
@@ -114,4 +114,5 @@ func (k Kind) GroupVersionResource() schema.GroupVersionResource {
 // GroupKind returns the kind of the application's workload.
 func (id ID) GroupKind() schema.GroupKind { return schema.GroupKind{Group: id.Group, Kind: id.Kind} }
 
-func fieldNames(path string) []string { return strings.Split(strings.TrimPrefix(path, "."), ".") }
+// FieldNames splits a path of a [Kind].
+func FieldNames(path string) []string { return strings.Split(strings.TrimPrefix(path, "."), ".") }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -112,7 +111,7 @@ func HashOfAddresses(spec *v2beta1.IPPoolSpec) string {
 	if err != nil {
 		return ""
 	}
-	return hash(fmt.Sprint(addrs.Ranges()))[:16]
+	return Hash(fmt.Sprint(addrs.Ranges()))[:16]
 }
 
 // RepeatsExport reports whether an update would give an automatic pool the addresses again that it has in an export.
@@ -151,41 +150,28 @@ func PodLabelSelector(pool *v2beta1.SpiderIPPool) *metav1.LabelSelector {
 	return rest
 }
 
-// NewPool returns an automatic pool for a workload, without a name, a network and addresses. It also names the
-// workload's namespace in spec.namespaceName, because agents of earlier releases compare spec.podAffinity with the
-// labels of a pod, which any tenant can write.
-func NewPool(w *Workload, use Use) *v2beta1.SpiderIPPool {
-	id := w.ID()
-	_, version := splitAPIVersion(w.APIVersion)
+// FieldManager is the field manager with which the controller writes automatic pools. The webhook refuses other
+// clients' edits of their addresses. Any client that may write pools can use this name, so the refusal guards
+// against mistakes only.
+const FieldManager = "holdfast-autopools"
+
+// EmptyPool returns a pool that has the key, and nothing else. It also names the workload's namespace in
+// spec.namespaceName, because agents of earlier releases compare spec.podAffinity with the labels of a pod, which any
+// tenant can write.
+func (k PoolKey) EmptyPool(apiVersion string) *v2beta1.SpiderIPPool {
+	id := k.Application
+	_, version := splitAPIVersion(apiVersion)
 	return &v2beta1.SpiderIPPool{
 		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{
-			LabelSubnet: use.Subnet, labelInterface: use.Interface, labelIPVersion: fmt.Sprintf("IPv%d", use.IPVersion),
-			labelGroupVersion: strings.Replace(w.APIVersion, "/", "_", 1), labelKind: id.Kind, labelNamespace: id.Namespace, LabelName: id.Name,
+			LabelSubnet: k.Subnet, labelInterface: k.Interface, labelIPVersion: fmt.Sprintf("IPv%d", k.IPVersion),
+			labelGroupVersion: strings.Replace(apiVersion, "/", "_", 1), labelKind: id.Kind, labelNamespace: id.Namespace, LabelName: id.Name,
 		}},
 		Spec: v2beta1.IPPoolSpec{
-			IPVersion: &use.IPVersion, NamespaceName: []string{id.Namespace},
+			IPVersion: &k.IPVersion, NamespaceName: []string{id.Namespace},
 			PodAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{
 				affinityPrefix + "api-group": id.Group, affinityPrefix + "api-version": version,
 				affinityPrefix + "kind": id.Kind, affinityPrefix + "namespace": id.Namespace, affinityPrefix + "name": id.Name,
 			}},
 		},
-	}
-}
-
-// PoolName returns the name of a new automatic pool, such as auto4-web-eth0-9a2b3. The suffix comes from the
-// workload's UID, unless that name is taken. Two controllers therefore choose the same name.
-func PoolName(w *Workload, use Use, isTaken func(name string) bool) string {
-	const suffixLength = 5
-	suffix := string(w.UID)[strings.LastIndexByte(string(w.UID), '-')+1:]
-	head := fmt.Sprintf("auto%d-", use.IPVersion)
-	ifname := strings.ToLower(strings.NewReplacer("_", "-", ".", "-").Replace(use.Interface))
-	room := validation.DNS1123SubdomainMaxLength - len(head) - len(ifname) - len("--") - suffixLength
-	workload := strings.TrimRight(strings.ToLower(w.Name[:min(len(w.Name), room)]), ".")
-	for {
-		name := head + workload + "-" + ifname + "-" + strings.ToLower(suffix[:min(len(suffix), suffixLength)])
-		if suffix != "" && !isTaken(name) {
-			return name
-		}
-		suffix = hash(suffix + use.Subnet)
 	}
 }
