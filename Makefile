@@ -12,6 +12,8 @@ IMAGE ?= holdfast:dev
 BUILD := $(CURDIR)/build
 BIN := $(BUILD)/bin
 RESULTS := $(BUILD)/test
+# sudo drops Go's usual directory from the PATH, and a user's own PATH may lack iptables and dockerd.
+export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin
 export KUBECONFIG := $(BUILD)/kind/kubeconfig
 # The version comes from above, and git may refuse another user's checkout.
 # Paths and C are left out of all that is built, tests too: so each package of

@@ -8,31 +8,42 @@ CAP_SYS_RESOURCE_BIT=24
 
 docker_answers() { docker info >/dev/null 2>&1; }
 
-engine_installed() { command -v dockerd >/dev/null && command -v docker >/dev/null; }
-
-# missing_for_docker prints the Debian packages that this host still needs to run a cluster.
-missing_for_docker() {
-  docker_answers || engine_installed || echo docker.io
-  command -v iptables >/dev/null || echo iptables
-  command -v ip >/dev/null || echo iproute2
-  command -v jq >/dev/null || echo jq
-  command -v script >/dev/null || echo bsdutils
+# need PROGRAM PACKAGE... prints Debian's packages of a missing program, or on a host without apt-get its name.
+need() {
+  command -v "$1" >/dev/null && return
+  if has_apt; then echo "${@:2}"; else echo "$1"; fi
 }
 
-# missing_for_images prints the Debian packages that this host still needs to build images.
+has_apt() { command -v apt-get >/dev/null; }
+
+# missing_for_docker prints what this host still needs to run a cluster.
+missing_for_docker() {
+  docker_answers || { need dockerd docker.io && need docker docker.io; } | uniq
+  need iptables iptables
+  need ip iproute2
+  need jq jq
+  need script bsdutils
+}
+
+# missing_for_images prints what this host still needs to build images.
 missing_for_images() {
-  command -v mmdebstrap >/dev/null || echo mmdebstrap debian-archive-keyring
-  command -v gcc >/dev/null || echo gcc libc6-dev
-  command -v pkg-config >/dev/null || echo pkg-config
+  need mmdebstrap mmdebstrap debian-archive-keyring
+  need gcc gcc libc6-dev
+  need pkg-config pkg-config
   pkg-config --exists libseccomp 2>/dev/null || echo libseccomp-dev
 }
 
 install_packages() {
+  local packages=("$@")
   export DEBIAN_FRONTEND=noninteractive
   # After an interrupted installation, apt-get refuses to work until dpkg has finished it.
   dpkg --configure --pending || true
   apt-get update -q
-  apt-get install -q -y --fix-broken --no-install-recommends "$@"
+  # From Debian 13 on, the client is a package of its own, which docker.io only recommends.
+  if [[ " $* " == *' docker.io '* && $(LC_ALL=C apt-cache depends docker.io) == *'Recommends: docker-cli'* ]]; then
+    packages+=(docker-cli)
+  fi
+  apt-get install -q -y --fix-broken --no-install-recommends --no-remove "${packages[@]}"
 }
 
 # ensure_packages LIST installs the packages that the function LIST prints.
@@ -40,8 +51,7 @@ ensure_packages() {
   local packages
   read -ra packages <<<"$("$1" | tr '\n' ' ')"
   ((${#packages[@]} == 0)) && return
-  [[ $EUID == 0 ]] || die "these packages are missing and installing them needs root: ${packages[*]}"
-  command -v apt-get >/dev/null || die "install these (Debian's names) and run again: ${packages[*]}"
+  has_apt || die "this host has no apt-get, so install these yourself and run this again: ${packages[*]}"
   step '20 s' "Installing ${packages[*]}" install_packages "${packages[@]}"
 }
 
@@ -50,7 +60,6 @@ ensure_docker() {
     check_runtime
     return
   fi
-  [[ $EUID == 0 ]] || die "docker does not answer and starting it needs root: start it, or run this as root"
   step '5 s' 'Starting the docker daemon' start_docker
 }
 
@@ -148,5 +157,5 @@ raise_inotify_limits() {
 raise() {
   local name=$1 wanted=$2 file=/proc/sys/${1//.//}
   (($(cat "$file") >= wanted)) && return
-  echo "$wanted" >"$file" || die "cannot set $name: as root, run: sysctl -w $name=$wanted"
+  echo "$wanted" >"$file" || die "cannot set $name from here: on the host, run: sysctl -w $name=$wanted"
 }
