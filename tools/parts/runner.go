@@ -91,6 +91,7 @@ func (r *runner) runPart(ctx context.Context, p part, out io.Writer, command ...
 	began := time.Now()
 	err := r.make(ctx, p, out, command)
 	e := ending{part: p.name, took: time.Since(began), results: loadAll(r.resultsOf(p.name))}
+	err = errors.Join(err, logSkipped(r.logOf(p.name), e.results))
 	switch {
 	case err != nil && e.count().failed == 0:
 		e.results = append(e.results, result{pkg: "make", test: p.name, outcome: failed, reason: fmt.Sprintf("%v, see %s", err, r.logOf(p.name))})

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,23 +14,27 @@ import (
 	"time"
 )
 
-// summarize prints the time and the cases of each part, every failure and every skip with its reason, and at
+// summarize prints the time and the cases of each part, every failure, the commonest reasons for skips, and at
 // the end "N passed, N failed, N skipped". It returns an error if a case has failed, or a part has only skipped.
 func summarize(w io.Writer, front, beside []ending, took time.Duration) (err error) {
 	fmt.Fprintln(w, "\n==> Summary")
 	var total count
+	var all []result
 	for i, e := range slices.Concat(front, beside) {
 		name, c := e.part, e.count()
 		if i >= len(front) {
 			name += ", beside"
 		}
 		fmt.Fprintf(w, "%8s  %-20s  %s\n", clock(e.took), name, c)
-		showFailedAndSkipped(w, e.results)
+		showFailed(w, e.results)
+		all = append(all, e.results...)
 		if total.add(c); !c.proves() {
 			err = errors.Join(err, fmt.Errorf("%s has not passed", e.part))
 		}
 	}
-	fmt.Fprintf(w, "%8s  all parts (min:s)\n\n%s\n", clock(took), total)
+	fmt.Fprintf(w, "%8s  all parts (min:s)\n", clock(took))
+	showSkipped(w, all)
+	fmt.Fprintf(w, "\n%s\n", total)
 	return err
 }
 
@@ -72,33 +78,65 @@ func load(file string) ([]result, error) {
 	return results, nil
 }
 
-func showFailedAndSkipped(w io.Writer, results []result) {
+func showFailed(w io.Writer, results []result) {
 	for _, r := range results {
 		if r.outcome != passed && r.outcome != skipped {
 			fmt.Fprintf(w, "          FAILED  %s: %s\n", r.name(), r.reason)
 		}
 	}
-	showSkipped(w, results)
 }
 
-// showSkipped prints each reason once, with the tests that were skipped for it.
+// With these limits, the summary of `make test` fits a screen of 24 lines and 80 columns.
+const mostReasons, longestReason = 8, 70
+
+// showSkipped prints how many cases were skipped for each reason, the commonest first.
 func showSkipped(w io.Writer, results []result) {
 	place := regexp.MustCompile(`^[^ ]+\.go:[0-9]+: `) // The pattern matches the location of the call of t.Skip.
-	var reasons []string
-	tests := map[string][]string{}
+	cases, left := map[string]int{}, 0
 	for _, r := range results {
-		if r.outcome != skipped {
-			continue
+		if r.outcome == skipped {
+			cases[shorten(place.ReplaceAllString(r.reason, ""))]++
+			left++
 		}
-		reason := place.ReplaceAllString(r.reason, "")
-		if tests[reason] == nil {
-			reasons = append(reasons, reason)
+	}
+	if left == 0 {
+		return
+	}
+	reasons := slices.SortedFunc(maps.Keys(cases), func(a, b string) int { return cmp.Or(cases[b]-cases[a], cmp.Compare(a, b)) })
+	fmt.Fprintln(w, "\nSkipped (build/test/PART/log ends with their names):")
+	for _, reason := range reasons[:min(len(reasons), mostReasons)] {
+		fmt.Fprintf(w, "%8d  %s\n", cases[reason], reason)
+		left -= cases[reason]
+	}
+	if left > 0 {
+		fmt.Fprintf(w, "%8d  for other reasons\n", left)
+	}
+}
+
+func shorten(reason string) string {
+	if letters := []rune(reason); len(letters) > longestReason {
+		return string(letters[:longestReason-1]) + "…"
+	}
+	return reason
+}
+
+// logSkipped appends the name and the whole reason of each skipped case to a part's log.
+func logSkipped(file string, results []result) error {
+	var lines strings.Builder
+	for _, r := range results {
+		if r.outcome == skipped {
+			fmt.Fprintf(&lines, "SKIPPED %s: %s\n", r.name(), r.reason)
 		}
-		tests[reason] = append(tests[reason], r.test)
 	}
-	for _, reason := range reasons {
-		fmt.Fprintf(w, "          skipped %s: %s\n", strings.Join(tests[reason], ", "), reason)
+	if lines.Len() == 0 {
+		return nil
 	}
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(lines.String())
+	return errors.Join(err, f.Close())
 }
 
 // count is the number of cases by outcome.

@@ -2,10 +2,13 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 func events(lines ...string) string { return strings.Join(lines, "\n") + "\n" }
@@ -86,15 +89,42 @@ func TestSummaryCountsCases(t *testing.T) {
 	}
 }
 
-func TestSummaryPrintsAReasonForSkippingOnce(t *testing.T) {
+func TestSummaryCountsSkipsByReason(t *testing.T) {
 	out, _ := summaryOf(t, events(
 		`{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:7: no cluster\n"}`,
 		`{"Action":"skip","Package":"p","Test":"TestA"}`,
 		`{"Action":"output","Package":"p","Test":"TestB","Output":"    b_test.go:9: no cluster\n"}`,
 		`{"Action":"skip","Package":"p","Test":"TestB"}`,
 	))
-	if want := "    skipped TestA, TestB: no cluster\n"; !strings.Contains(out, want) {
-		t.Errorf("printed %s, want the line %q", out, want)
+	if want := "       2  no cluster\n"; !strings.Contains(out, want) || strings.Contains(out, "TestA") {
+		t.Errorf("printed %s, want the line %q and no name", out, want)
+	}
+}
+
+func TestSummaryOfAllPartsOfMakeTestFitsAScreenWithManySkips(t *testing.T) {
+	var skips []result
+	for i := range 300 {
+		reason := fmt.Sprint("reason ", min(i, 29), strings.Repeat(" and so on", 20))
+		skips = append(skips, result{pkg: "p", test: fmt.Sprint("Test", i), outcome: skipped, reason: reason})
+	}
+	p := testPlan()
+	var ended []ending
+	for _, name := range namesOf(slices.Concat([]part{p.first}, p.front, p.beside)) {
+		ended = append(ended, ending{part: name, results: []result{{outcome: passed}}})
+	}
+	ended[1].results = append(ended[1].results, skips...)
+	var out bytes.Buffer
+	if err := summarize(&out, ended, nil, 0); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(out.String(), "\n")
+	if len(lines) > 24 || slices.ContainsFunc(lines, func(line string) bool { return utf8.RuneCountInString(line) > 80 }) {
+		t.Errorf("it does not fit:\n%s", &out)
+	}
+	for _, want := range []string{"names):\n     271  reason 29 and", "\n      22  for other reasons\n"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("it lacks %q:\n%s", want, &out)
+		}
 	}
 }
 
@@ -107,4 +137,10 @@ func TestSummaryCountsLostResultsAsFailed(t *testing.T) {
 			t.Errorf("%s: ok %t, want a failure that ends with %q:\n%s", name, ok, tc.last, out)
 		}
 	}
+}
+
+func TestLogOfAPartNamesItsSkippedTests(t *testing.T) {
+	c := newCheckout(t)
+	c.runInFront(t.Context(), makes("skipping", "skipping"))
+	c.noted("build/test/skipping/log", "SKIPPED p TestA: no reason given")
 }
