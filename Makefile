@@ -78,7 +78,7 @@ verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated fil
 # others, so more packages and tests than cores run.
 GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@$${run:-}.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./internal/manager ./agent ./cmd/... ./agent/node ./internal/install ./internal/feature/takeover ./internal/testing/apitest
+LONGEST = ./internal/manager ./agent ./cmd/... ./agent/sim ./agent/internal/node ./internal/install ./internal/feature/takeover ./internal/testing/apitest
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
@@ -112,7 +112,7 @@ race: test-programs ## the tests of packages with the race detector, which needs
 .PHONY: sim
 sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history; MODE=one or any, else both; FORBID=name fails the seeds that need this allowance)
 	@mkdir -p $(RESULTS)
-	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -toolexec $(CURDIR)/tools/fixed-runtime -vet=off -count 1 -timeout 0 -run '^(TestSimulation$(if $(SEED)$(FORBID),,|TestSeedIsTheSameRunEachTime))$$' ./agent/node
+	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -toolexec $(CURDIR)/tools/fixed-runtime -vet=off -count 1 -timeout 0 -run '^(TestSimulation$(if $(SEED)$(FORBID),,|TestSeedIsTheSameRunEachTime))$$' ./agent/sim
 
 .PHONY: model
 model: ## the lease protocol in every order of events, small scopes, by spin (several min; SHORT=yes: what fits one)
@@ -226,7 +226,7 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, the coordinator's netlink traffic among 10 and 250 pods (needs root), and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
-	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
+	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/internal/node
 	LONG=yes go test -count 1 -v -run '^(TestCoordinatorStaysWithinItsNetlinkBudgets|TestPluginsStayWithinTheirSystemCalls)$$' ./cmd/holdfast-cni
 	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/feature/dns ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission

@@ -1,8 +1,8 @@
 // Package agent runs the programs of Holdfast in the process of its caller: the agent of a node (package
 // node), the controller of the cluster (package controller), or both. New code calls these packages.
 //
-// The agent is in the folders node, journal, inspect and internal. All other folders only keep the Go API of earlier
-// releases, each in one file deprecated.go that forwards to internal/.
+// The agent is in the folders node, journal, inspect and internal, and sim simulates whole clusters of agents. All other
+// folders only keep the Go API of earlier releases, each in one file deprecated.go that forwards to internal/.
 package agent
 
 import (

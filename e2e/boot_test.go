@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers agent/node/wrongnetwork.go
+//scenario:covers agent/internal/node/wrongnetwork.go
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/ipam/selection/link.go internal/controller/poolstatus/links.go agent/node/gateway.go
+//scenario:covers internal/ipam/selection/link.go internal/controller/poolstatus/links.go agent/internal/node/gateway.go
 //scenario:takes 1m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/ipam/selection/ agent/node/
+//scenario:covers internal/ipam/selection/ agent/internal/node/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/feature/renumber/ agent/node/renumber.go internal/kube/identity/ internal/controller/gc/
+//scenario:covers internal/feature/renumber/ internal/feature/renumber/onnode/onnode.go internal/kube/identity/ internal/controller/gc/
 
 package e2e
 

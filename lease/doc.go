@@ -238,5 +238,5 @@
 // identitylocks.go.
 //
 // Package leasetest implements both interfaces, and can lose races, answers and unsynced writes. model/ checks the
-// protocol in every order of events in small clusters, and package agent/node simulates whole ones.
+// protocol in every order of events in small clusters, and package agent/sim simulates whole ones.
 package lease

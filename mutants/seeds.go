@@ -14,7 +14,7 @@ import (
 
 const (
 	// simulationPackage has the test that plays a seed.
-	simulationPackage = "./agent/node"
+	simulationPackage = "./agent/sim"
 	// findingMark precedes what the judge has found, in the history of a run.
 	findingMark = "VIOLATION: "
 	// limitPerSeed ends a run that hangs. A seed takes seconds.

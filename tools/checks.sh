@@ -46,16 +46,16 @@ check_imports() {
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
 }
 
-# The folders of internal/, lowest first. Each may import only those before it. The agent ranks with the controller.
-LAYERS=(base kube ipam network diagnose controller feature install manager testing)
+# The folders of internal/, lowest first. Each may import only those before it. The top-level agent ranks with its layer.
+LAYERS=(base kube ipam network diagnose agent controller feature install manager testing)
 UPWARD=tools/upward-imports.txt
 
 upward_imports() {
-  go list -f '{{range .Imports}}{{$.ImportPath}} {{.}}{{println}}{{end}}' ./internal/... ./agent/{node,journal,internal}/... |
+  go list -f '{{range .Imports}}{{$.ImportPath}} {{.}}{{println}}{{end}}' ./internal/... ./agent/{journal,internal/{node,endpoints,history,routing}} |
     sed "s#$MODULE/##g" | awk -v layers="${LAYERS[*]}" '
       BEGIN { for (i = split(layers, names, " "); i > 0; i--) rank[names[i]] = i }
       { split($1, from, "/"); split($2, to, "/") }
-      to[1] == "internal" && rank[to[2]] > rank[from[1] == "agent" ? "controller" : from[2]]' | LC_ALL=C sort
+      to[1] == "internal" && rank[to[2]] > rank[from[1] == "agent" ? "agent" : from[2]]' | LC_ALL=C sort
 }
 
 check_layers() {

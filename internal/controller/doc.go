@@ -1,5 +1,5 @@
 // Package controller is the layer of the webhook, and of the duties that every cluster needs. The duty of an optional
-// feature is in that feature's folder. It may import the layers from base to diagnose.
+// feature is in that feature's folder. It may import the layers from base to agent.
 //
 //	reconcile    has the type Duty, its runner, and the caches that duties share
 //	gc           releases addresses that no StatefulSet or virtual machine needs

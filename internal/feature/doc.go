@@ -1,16 +1,24 @@
 // Package feature has a folder for each optional feature. A feature may import the layers from base to controller, and
-// other features. What the agent needs of a feature is in a package apart from its duty, so that the agent does not link
-// the controller.
+// other features. No lower layer imports a feature.
 //
+//	backups    gives a pod the addresses that it had before an export or a backup
 //	dns        writes EndpointSlices with the addresses of any interface, for Services that ask
-//	machines   reads KubeVirt's objects, and pins the addresses that IPAMClaims list
+//	machines   serves KubeVirt's virtual machines and their IPAMClaims
 //	netpolicy  warns about NetworkPolicies that select pods with an underlay interface
 //	pernode    divides a pool among the nodes, and numbers them
 //	placement  computes a pod's node affinity, and replaces pods whose affinity is out of date
 //	rails      answers DRANET
-//	renumber   encodes the requests of `kubectl holdfast renumber`
+//	renumber   replaces a kept address, as `kubectl holdfast renumber` asks
 //	subnets    maintains SpiderSubnets, and a pool for each application
 //	takeover   prepares a switch from or to Spiderpool
 //
-// The lower layers and the agent should not know a feature. Where they still do, tools/upward-imports.txt says so.
+// A feature joins through plain lists:
+//
+//	sources of pools       sources.go, for all programs
+//	candidates of an ADD   agent/internal/features, with all else that an agent runs
+//	duties                 internal/manager/duties.go
+//	kinds of owner         internal/manager/duties.go
+//	routes of the webhook  internal/manager/webhook.go
+//
+// What the agent runs of a feature is in its package onnode, so that the agent does not link the controller.
 package feature

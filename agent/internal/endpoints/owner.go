@@ -1,15 +1,8 @@
 package endpoints
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -40,19 +33,6 @@ func workloadKindAndName(e *lease.Entry) (kind, name string) {
 	}
 	name, _, _ = identity.SplitStatefulSetPodName(e.Pod)
 	return "StatefulSet", name
-}
-
-// OtherPodsOfVirtualMachine lists the pods of a virtual machine, except the given pod and pods that have
-// ended. It uses a quorum read.
-func OtherPodsOfVirtualMachine(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
-	pods, err := cluster.ListPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
-	if err != nil {
-		return nil, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
-	}
-	return slices.DeleteFunc(pods, func(other corev1.Pod) bool {
-		of, _ := identity.VirtualMachineNameOf(&other)
-		return of != machine || other.UID == pod.UID || cluster.HasTerminalPhase(&other)
-	}), nil
 }
 
 // errVirtualMachineMigrating means that a virtual machine is migrating, and that its endpoint belongs to the

@@ -123,7 +123,7 @@ func (w *Writer) fetch(ctx context.Context, f *facts, missing *need) *facts {
 		at, err := w.Cluster.PodAt(ctx, f.namespace, name)
 		f.podAt = answer(at, cluster.IgnoreNotFound(err))
 	case &f.machinePods:
-		f.machinePods = answer(OtherPodsOfVirtualMachine(ctx, w.Cluster, f.pod, f.name))
+		f.machinePods = answer(cluster.OtherPodsOfVirtualMachine(ctx, w.Cluster, f.pod, f.name))
 	case &f.inSandboxes:
 		f.inSandboxes = answer(w.FindInSandboxes(ctx, missing.addrs))
 	default:

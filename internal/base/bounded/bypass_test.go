@@ -95,7 +95,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		// Only the commands of administrators describe CNI configurations, each of a file or an object of a limited size.
 		"internal/diagnose/nodeinfo/cnifile.go",
 		// These are requests whose bodies are limited.
-		"agent/node/server.go", "agent/node/dranet.go", "internal/controller/admission/handler.go",
+		"agent/internal/node/server.go", "internal/feature/rails/onnode/onnode.go", "internal/controller/admission/handler.go",
 		// These decode an answer of the API server into strings, in the place of client-go.
 		"internal/controller/gc/kubevirt.go", "internal/kube/ipamclaim/types.go", "internal/feature/subnets/autopools/client.go",
 		"internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go",
@@ -129,7 +129,7 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 	targets := map[string]string{
 		"internal/kube/identity/retention.go": "FuzzRetention", "internal/kube/helmedits/edits.go": "FuzzPendingEdits", "internal/feature/placement/job.go": "FuzzDecoding",
 		"internal/ipam/selection/annotation.go": "FuzzPod", "internal/ipam/selection/network.go": "FuzzPod", "internal/ipam/selection/static.go": "FuzzPod",
-		"internal/feature/placement/affinity/pod.go": "FuzzPod", "internal/feature/subnets/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
+		"internal/feature/placement/affinity/pod.go": "FuzzPod", "internal/kube/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
 		"internal/diagnose/why/settings.go": "FuzzNetworkConfiguration", "internal/feature/dns/reach.go": "FuzzDecoding",
 		"internal/controller/multus/render.go": "FuzzNetworkConfiguration", "internal/feature/machines/ipamclaims/obsolete.go": "FuzzDecoding",
 		"internal/kube/identity/members.go": "FuzzObject", "internal/feature/machines/kubevirt/kubevirt.go": "FuzzObject",
@@ -157,7 +157,7 @@ func TestSlimPodHasEachKeyThatTheCodeOfPodsNames(t *testing.T) {
 		identity.RetentionAnnotation, identity.RetainedAfterAnnotation, identity.RetainedSinceAnnotation, affinity.AddedAnnotation,
 		selection.NamespaceIPv4Annotation, selection.NamespaceIPv6Annotation, "holdfast.dev/retained-orphan",
 	}
-	readsPods := regexp.MustCompile(`^(agent/node|agent/internal/endpoints|internal/(identity|selection|holder|affinity|controller/fence))/`)
+	readsPods := regexp.MustCompile(`^(agent/internal/(node|endpoints)|internal/(agent|kube/identity|ipam/(selection|holder)|feature/(\w+/onnode|placement/affinity)|controller/fence))/`)
 	isKey, keys := regexp.MustCompile(`^"[a-z0-9.-]+\.(io|dev)/[\w.-]+"$`), map[string]string{}
 	for path, file := range programFiles(t) {
 		ast.Inspect(file, func(node ast.Node) bool {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace, as
@@ -142,4 +144,17 @@ func NodeOfDaemonPod(pod *corev1.Pod) string {
 		}
 	}
 	return ""
+}
+
+// OtherPodsOfVirtualMachine lists the pods of a virtual machine, except the given pod and pods that have
+// ended. It uses a quorum read.
+func OtherPodsOfVirtualMachine(ctx context.Context, c *Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
+	pods, err := ListPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
+	if err != nil {
+		return nil, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
+	}
+	return slices.DeleteFunc(pods, func(other corev1.Pod) bool {
+		of, _ := identity.VirtualMachineNameOf(&other)
+		return of != machine || other.UID == pod.UID || HasTerminalPhase(&other)
+	}), nil
 }

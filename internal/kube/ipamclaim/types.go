@@ -3,7 +3,7 @@
 // annotation.
 //
 // The agent of the pod's node reads the IPAMClaim when the pod is bound, requests the addresses in its status
-// as static addresses, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's
+// as static addresses, and writes the status after the ADD (internal/feature/machines/onnode/ipamclaims.go). A virtual machine's
 // pins keep these addresses from other pods. Before the virtual machine exists and after it is gone, the
 // controller pins them to the IPAMClaim instead ([PinHolder]; internal/feature/machines/ipamclaims/ipamclaims.go).
 package ipamclaim

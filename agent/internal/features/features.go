@@ -1,0 +1,26 @@
+// Package features is the place where the optional features join the agent. Each has a package onnode in its folder.
+package features
+
+import (
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
+	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
+	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
+	pernode "github.com/holdfast-ipam/holdfast/internal/feature/pernode/onnode"
+	rails "github.com/holdfast-ipam/holdfast/internal/feature/rails/onnode"
+	renumber "github.com/holdfast-ipam/holdfast/internal/feature/renumber/onnode"
+)
+
+// All returns the features. The agent calls them in this order: renumbering follows backups, which may find that a
+// restored pod keeps its addresses.
+func All(dranetSocket string) agent.Features {
+	return agent.Features{PoolSources: feature.PoolSources(), New: func(parts *agent.Parts) []agent.Feature {
+		return []agent.Feature{
+			rails.New(parts, dranetSocket),
+			machines.New(parts),
+			backups.New(parts),
+			renumber.New(parts),
+			pernode.New(parts),
+		}
+	}}
+}

@@ -1,0 +1,243 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/spf13/pflag"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/util/workqueue"
+
+	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
+	"github.com/holdfast-ipam/holdfast/agent/internal/history"
+	"github.com/holdfast-ipam/holdfast/agent/internal/routing"
+	"github.com/holdfast-ipam/holdfast/agent/journal"
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// startRetryPause is the pause between two attempts to read the Node or its leases at startup. Jitter makes
+// it up to twice as long.
+const startRetryPause = time.Second
+
+// Options are the agent's per-process settings, which come from flags and the environment.
+type Options struct {
+	daemon.Options
+	// Socket is the path of the unix socket for the CNI plugins. Journal is the path of the journal file. All
+	// other data that must survive a restart is kept in files next to the journal.
+	Socket  string
+	Journal string
+	// NetnsDir is the directory in which the runtime keeps the network namespaces of sandboxes, mounted at
+	// the same path as on the node. It may be empty.
+	NetnsDir string
+	// NodeNetwork is the path of the unix socket of the container that configures the node's network. It is
+	// empty if there is no such container.
+	NodeNetwork string
+	// DRANET is the path of the unix socket on which DRANET requests addresses. An empty path disables the
+	// socket.
+	DRANET string
+}
+
+// Agent is the agent of one node: see the package comment.
+type Agent struct {
+	*daemon.Daemon
+	options  Options
+	config   daemon.Config
+	metrics  *metrics.Node
+	optional agent.Features
+
+	// New sets these fields.
+	endpointView *endpoints.CachingClient
+	pods         *agent.Pods
+	pools        *poolCache
+	demand       *addressDemand
+	surveys      *poolSurveyWaiter
+	ownNode      *agent.OwnNode
+	namespaces   *namespaceCache
+	coordinators *coordinatorCache
+	netns        netnsDir
+	// findInSandboxes returns those of the addresses that a sandbox has. It is nil without the container node-network.
+	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
+	// nodeAddresses returns the node's addresses on its LANs.
+	nodeAddresses func() []netip.Prefix
+
+	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
+	node lease.Node
+
+	// journalAtStart is set when the journal is opened.
+	journalAtStart journalCondition
+
+	// initLessee sets these fields, once the node's UID is known. None of these parts knows the Agent.
+	assignments *history.Recorder
+	lessee      *lease.Lessee
+	leaseLoop   *leaseLoop
+	endpoints   *endpoints.Writer
+	network     *routing.NodeNetworkReconciler
+	blocks      *leaseWatcher
+	heartbeat   *heartbeat
+	replay      *journalReplay
+	releases    releaseReporter
+	leaks       *leakCollector
+	features    []agent.Feature
+
+	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
+	markJournalRebuilt func() error
+	// preparations tracks the running calls of [Agent.prepareAddressesForPod].
+	preparations sync.WaitGroup
+	// routeNotes records the default routes of the secondary interfaces of starting pods.
+	routeNotes defaultRouteNotes
+}
+
+// New returns an agent. Its informers start when [Agent.Run] is called.
+func New(d *daemon.Daemon, o Options, c daemon.Config, f agent.Features) *Agent {
+	a := &Agent{Daemon: d, options: o, config: c, optional: f, metrics: metrics.NewNode(d.Metrics)}
+	d.History.SetClients(d.Kube.Leases(d.Namespace), a.detectEtcdRestoreFromBlock)
+	a.pods = agent.NewPods(d.Kube, d.NodeName)
+	a.ownNode = agent.NewOwnNode(d.Kube, d.NodeName)
+	a.pools = newPoolCache(d.Kinds, a.ownNode.Cached)
+	a.surveys = newPoolSurveyWaiter(d, a.pools, c.Identities())
+	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
+	a.namespaces = newNamespaceCache(d.Metadata)
+	a.coordinators = newCoordinatorCache(d.Kinds)
+	a.endpointView = endpoints.NewCachingClient(d.Cluster)
+	a.netns = netnsDir(o.NetnsDir)
+	a.nodeAddresses = a.newNodeAddressReader()
+	if o.NodeNetwork != "" {
+		a.findInSandboxes = func(ctx context.Context, addrs []netip.Addr) ([]netip.Addr, error) {
+			return nodenet.FindAddresses(ctx, o.NodeNetwork, addrs)
+		}
+	}
+	return a
+}
+
+// Run runs the agent until ctx ends, or until the agent has to restart. runWhenReady may be nil. Otherwise it
+// runs in its own goroutine once the agent may assign addresses.
+func (a *Agent) Run(ctx context.Context, runWhenReady func(context.Context) error) error {
+	if err := a.resolveNodeUID(ctx); err != nil {
+		return err
+	}
+	disk, journalIsNew, err := journal.Open(a.options.Journal, a.node.UID)
+	if err != nil {
+		return err
+	}
+	if notice := disk.Notice(); notice != nil {
+		a.Log.Warn("the old journal was set aside", "err", notice)
+	}
+	a.markJournalRebuilt = disk.Complete
+	a.journalAtStart = journalCondition{isNew: journalIsNew, changedWithoutHistory: disk.ChangedWithoutHistory()}
+	err = a.runWorkers(ctx, disk, journalIsNew, runWhenReady)
+	return errors.Join(err, disk.Close())
+}
+
+// resolveNodeUID reads the UID of this agent's Node from the API server. If the API server is unreachable, it
+// takes the UID from the journal. The agent then serves only the pods in the journal, and assigns no new
+// address until it has read the Node and verified the UID.
+func (a *Agent) resolveNodeUID(ctx context.Context) error {
+	for {
+		node, err := a.ownNode.Fetch(ctx)
+		if err == nil {
+			a.node = lease.Node{Name: node.Name, UID: string(node.UID)}
+			return nil
+		}
+		if errors.Is(err, restore.ErrRestored) {
+			return err
+		}
+		if uid, unknown := journal.NodeUID(a.options.Journal); unknown == nil && !apierrors.IsNotFound(err) {
+			a.Log.Warn("the API server cannot be reached: using the journal's node UID", "node", a.options.NodeName, "nodeUID", uid, "err", err)
+			a.node = lease.Node{Name: a.options.NodeName, UID: uid}
+			return nil
+		}
+		a.Log.Info("waiting for the Node object", "node", a.options.NodeName, "err", err)
+		if !clock.Sleep(ctx, wait.Jitter(startRetryPause, 1), nil) {
+			return fmt.Errorf("read node %s: %w", a.options.NodeName, err)
+		}
+	}
+}
+
+// initLessee creates the lessee, which manages the node's leases and journal, and the components that depend
+// on the lessee.
+func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
+	if a.assignments, err = a.newAssignmentRecorder(a.metrics.TimeJournalWrites(disk)); err != nil {
+		return err
+	}
+	a.lessee, err = lease.New(lease.Config{
+		Node: a.node, Cluster: a.endpointView, Disk: a.assignments, Now: a.Now, CoolDown: a.config.CoolDown.Duration,
+		Searches: a.findInSandboxes != nil,
+	})
+	if err != nil {
+		return err
+	}
+	a.leaseLoop = &leaseLoop{
+		lessee: a.lessee, demand: a.demand, now: a.Now, log: a.Log,
+		coolDownShortener: newCoolDownShortener(a.pods, a.netns, &a.config),
+		wake:              make(chan struct{}, 1),
+	}
+	a.endpoints = endpoints.New(endpoints.Config{
+		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.Informer, DetailOf: a.pools.encodedGatewayAndRoutes,
+		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
+		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
+		Now: a.Now, Log: a.Log, Events: a.Events, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
+	})
+	a.endpointView.OnUpdate = a.endpoints.ReportReleasedAddresses
+	selector := cluster.BlockSelectorForNode(a.node.UID)
+	a.blocks = &leaseWatcher{
+		Daemon: a.Daemon, lessee: a.lessee, leaseLoop: a.leaseLoop, endpoints: a.endpoints,
+		selector: selector, informer: newBlockInformer(a.Cluster, selector),
+	}
+	a.heartbeat = &heartbeat{Daemon: a.Daemon, config: &a.config, node: a.node, ownNode: a.ownNode, lessee: a.lessee, blocks: a.blocks}
+	a.replay = &journalReplay{Daemon: a.Daemon, lessee: a.lessee, blocks: a.blocks, endpoints: a.endpoints}
+	a.releases = releaseReporter{metrics: a.metrics, leaseLoop: a.leaseLoop, endpoints: a.endpoints}
+	a.leaks = &leakCollector{
+		Daemon: a.Daemon, config: &a.config, node: a.node, lessee: a.lessee, assignments: a.assignments, releases: a.releases,
+		leftover: a.metrics.Leftover, pods: a.pods, ownNode: a.ownNode, netns: a.netns, findInSandboxes: a.findInSandboxes,
+		wake: make(chan struct{}, 1), timers: map[string]addressReleaseTimer{},
+	}
+	a.network = routing.New(routing.Config{
+		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.Informer,
+		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
+		Pools: a.pools.informer, Ranges: a.pools.assignableAddresses, Subnets: a.pools.subnets,
+		Coordinators: a.coordinators.informer, Coordinator: a.coordinators.effectiveCoordinator,
+		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return coordinatorSettings(sc, "auto") },
+		Events:   a.Events, Log: a.Log,
+	})
+	a.features = a.optional.New(a.parts())
+	return nil
+}
+
+func (a *Agent) parts() *agent.Parts {
+	return &agent.Parts{
+		Daemon: a.Daemon, Config: &a.config, Node: a.node, Lessee: a.lessee, Pods: a.pods, OwnNode: a.ownNode, Pools: a.pools.informer,
+		ReadEndpoint: a.endpointView.Endpoint, AwaitedEndpoint: a.endpointView.Awaited, RewriteEndpoint: a.endpoints.InvalidateAndEnqueue,
+		UsePool: a.demand.markPoolUsed, ReconcileLeases: a.leaseLoop.triggerReconcile,
+		Add: func(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
+			return serveWithMetricsAndLog(ctx, a, cni.PathAdd, q, a.handleCNIAdd)
+		},
+		Del: func(ctx context.Context, q *cni.DelRequest) error {
+			_, err := serveWithMetricsAndLog(ctx, a, cni.PathDel, q, a.handleCNIDel)
+			return err
+		},
+	}
+}
+
+// Flags adds a flag for each option that only agents have.
+func (o *Options) Flags(f *pflag.FlagSet) {
+	f.StringVar(&o.Socket, "socket", cni.DefaultSocket, "`path` of the unix socket for the CNI plugins")
+	f.StringVar(&o.Journal, "journal", "/var/lib/holdfast/journal.db", "`path` of the journal, in a directory of the node that persists")
+	f.StringVar(&o.NetnsDir, "netns-dir", "/var/run/netns", "`path` of the runtime's directory of network namespaces, the same as on the node; empty for none")
+	f.StringVar(&o.DRANET, "dranet-socket", os.Getenv("HOLDFAST_DRANET_SOCKET"), "`path` of a unix socket for DRANET's --webhook-url, with the role node; empty for none [$HOLDFAST_DRANET_SOCKET]")
+	f.StringVar(&o.NodeNetwork, "node-network", os.Getenv("HOLDFAST_NODE_NETWORK"), "`path` of the unix socket of the container that changes the node's network; empty for none [$HOLDFAST_NODE_NETWORK]")
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// For each IP version, an interface gets the first of these candidates that works:
+//
+//	kept    an address that is pinned to the pod's identity, if [selection.Heir] gives it to this interface
+//	chosen  a static address, or one that a feature offers ([agent.Candidates])
+//	new     any free address of the selected pools
+//
+// A static address leaves no other candidate but a kept address, and a binding one not even that. Only the lessee can
+// find the kept addresses, so it tries them in the same call as the first other candidate.
+
+// addition is an [agent.Addition] with what only the agent itself needs.
+type addition struct {
+	agent.Addition
+	candidates []agent.Candidates
+
+	// inNoSandbox lists addresses that a rebuilt journal wrongly has on another interface of the pod.
+	inNoSandbox          []netip.Addr
+	surveyed, unsurveyed []*v2beta1.SpiderIPPool
+	// lostByMove has the kept addresses that do not work on this node.
+	lostByMove lossReasonByAddress
+}
+
+// lossReasonByAddress records why an interface does not get each address.
+type lossReasonByAddress = map[netip.Addr]string
+
+func (a *Agent) newAddition(ctx context.Context, q *cni.AddRequest, r lease.Request, pod *selection.Pod) (*addition, error) {
+	in, err := a.poolSelectionInput(pod, q)
+	if err != nil {
+		return nil, err
+	}
+	x := &addition{lostByMove: lossReasonByAddress{}, Addition: agent.Addition{
+		CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(r, pod), Given: in, Kept: lossReasonByAddress{},
+	}}
+	for _, f := range a.features {
+		c, err := f.Candidates(ctx, &x.Addition)
+		if err != nil {
+			return nil, err
+		}
+		if c != nil {
+			x.candidates = append(x.candidates, c)
+		}
+	}
+	x.In = x.Given
+	x.Static, _ = x.Given.Choices()
+	return x, nil
+}
+
+// gatherFacts lets the features find out what is requested for the interface.
+func (x *addition) gatherFacts(ctx context.Context) error {
+	for _, c := range x.candidates {
+		if err := c.Gather(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// chooseCandidates selects the pools, and builds the request for the first candidates that are left.
+func (a *Agent) chooseCandidates(ctx context.Context, x *addition) error {
+	x.In = x.Given
+	for _, c := range x.candidates {
+		c.Narrow()
+	}
+	a.buildRequest(x)
+	for _, c := range x.candidates {
+		if err := c.Choose(ctx); err != nil {
+			return err
+		}
+	}
+	return a.searchAssumedAddresses(ctx, x)
+}
+
+// dropCandidate drops the candidate to which a failure is due. It reports false if no other one may take its place.
+func (a *Agent) dropCandidate(x *addition, failure error) bool {
+	failure = a.explainPoolExhaustion(failure, x.Pod, x.Selected)
+	return slices.ContainsFunc(x.candidates, func(c agent.Candidates) bool { return c.Drop(failure) })
+}
+
+// reportOutcome records the events of a CNI ADD.
+func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
+	if err == nil && x.PoolsErr == nil {
+		maps.DeleteFunc(x.lostByMove, func(addr netip.Addr, _ string) bool { return x.IsRequested(addr) })
+		lost := maps.Clone(x.Kept)
+		maps.DeleteFunc(lost, func(addr netip.Addr, reason string) bool { return reason == "" || x.IsRequested(addr) })
+		a.recordPodWarningEvents(&assignmentOutcome{pod: x.Pod.Object, selected: x.Selected, addresses: entries, lostByMove: x.lostByMove, lostWithNetwork: lost})
+	}
+	if err == nil {
+		a.warnIfKeptAddressesReserved(x.Pod.Object, entries)
+	}
+	for _, c := range x.candidates {
+		c.Report(entries, err)
+	}
+}

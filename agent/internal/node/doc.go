@@ -1,0 +1,35 @@
+// Package node is the agent that runs on each node. It answers the CNI plugins on a unix socket, and caches
+// everything that an answer depends on: the node's leases and their journal (package lease), the node's pods,
+// and the pools. On a node with free addresses, the ADD of a stateless pod costs one journal write and no
+// request to the API server. All other work happens in the background.
+//
+// agent.go builds the parts. start.go lists all loops, and starts them. stepped.go lets the simulation run them instead.
+// The optional features join through the interfaces of internal/agent.
+//
+// These files handle the plugins' requests:
+//
+//   - server.go serves the socket and logs each request; errors.go builds the error messages.
+//   - add.go handles ADD. acquire.go has its loop, candidates.go the order of the addresses that it tries, and match.go
+//     the kept ones. request.go builds the request to package lease, detail.go computes the gateway and routes of an
+//     address, and notices.go records warnings for the author of the pod.
+//   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
+//     the command "holdfast release".
+//   - coordination.go provides the settings of the coordinator plugin.
+//
+// pods.go, pools.go, blocks.go and namespaces.go hold the informers and their event handlers.
+// An agent watches its own pods, its own Node and the blocks in which it has leases. Only an agent that
+// installs routes to other nodes watches all objects of a kind that grows with the cluster.
+//
+// These files do the background work:
+//
+//   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
+//   - lostjournal.go finds the addresses in use when the agent starts without its journal.
+//   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
+//   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
+//   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
+//   - leaks.go releases addresses whose DEL never came; netns.go finds out which sandboxes still exist.
+//   - ownnode.go checks the addresses and kernel settings of the node itself.
+//
+// Three components are packages beside this one: endpoints writes the SpiderEndpoints of the node's pods, history logs
+// who gets and releases each address, and routing sends the desired state to the container that configures the node's network.
+package node

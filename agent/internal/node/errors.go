@@ -1,0 +1,126 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// explainAssignmentFailure turns the error of a failed address assignment into an error that tells the user
+// what to do.
+func (a *Agent) explainAssignmentFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
+	if errors.Is(err, lease.ErrInvalid) {
+		return agent.InvalidConfigError(err)
+	}
+	return a.explainTakenAddress(ctx, a.explainPoolExhaustion(err, pod, selected), pod, selected)
+}
+
+// explainPoolExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
+// themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
+func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected selection.SelectedPools) error {
+	var exhausted *lease.ExhaustedError
+	if !errors.As(err, &exhausted) {
+		return err
+	}
+	others, advice := "", ""
+	for _, name := range exhausted.Pools {
+		if stored, ok := a.pools.Get(name); ok {
+			if application.IsAutomatic(stored) {
+				advice = explainFullAutomaticPool(stored)
+			}
+			if isPoolSplitPerNode(stored) {
+				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
+			}
+			if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
+				others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
+			}
+		}
+	}
+	if len(selected.Refused) > 0 {
+		others += "; " + selection.FormatRefusals(selected.Refused)
+	}
+	if advice != "" {
+		return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
+	}
+	if pod.OwnerKind == "Deployment" {
+		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
+	}
+	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one",
+		err, others, selected.From)
+}
+
+// addressHolderLookupTimeout bounds the lookup of the pod that holds an address. The lookup has its own
+// timeout because the ADD's deadline may have passed.
+const addressHolderLookupTimeout = 2 * time.Second
+
+// explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
+// IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
+// pool's status. Other errors are returned unchanged.
+func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
+	taken, ok := errors.AsType[*lease.TakenError](err)
+	if !ok {
+		return err
+	}
+	text := "; choose another address, or wait until it is free"
+	if agent.IsOnlyLeased(taken) {
+		text = "; the pod had it before an export or a backup, and gets another one if that node has not given it up within two minutes"
+	}
+	for _, c := range selected.Chosen {
+		if c.Addr == taken.Addr {
+			text = "; " + c.From + " asks for it: choose another one, or wait until it is free"
+		}
+	}
+	has, holder := "", taken.Entry.Namespace+"/"+taken.Entry.PodName()
+	pinned := taken.Holder.Holder()
+	heldByPod := pinned.Kind == lease.HolderNone || pinned.EndsWithPod()
+	if pinned.Kind == lease.HolderIPAMClaim {
+		has = "; " + pinned.String() + " names it"
+	} else if taken.Entry.Pod == "" && heldByPod {
+		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
+			has = "; pod " + holder + " has it"
+		}
+	}
+	if pod.OwnerKind == "Deployment" && isDeploymentPod(holder, pod.Object.Namespace, pod.OwnerName) {
+		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", pod.OwnerName)
+	}
+	if pinned.Kind == lease.HolderMachine {
+		text += selection.AdviceForAddressOfOtherMachine(pod.Object)
+	}
+	return fmt.Errorf("%w%s%s%s", err, has, text, selection.RenumberAdvice(pinned, taken.Addr))
+}
+
+// isDeploymentPod reports whether pod (namespace/name) is named like a pod of the Deployment: the
+// Deployment's name, the template hash, and a random suffix.
+func isDeploymentPod(pod, namespace, deployment string) bool {
+	suffix, ok := strings.CutPrefix(pod, namespace+"/"+deployment+"-")
+	return ok && strings.Count(suffix, "-") == 1
+}
+
+// fetchPodUsingAddress returns the pod that holds an address according to the status of the pools, or "".
+func (a *Agent) fetchPodUsingAddress(ctx context.Context, addr netip.Addr, pools []*v2beta1.SpiderIPPool) string {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), addressHolderLookupTimeout)
+	defer cancel()
+	for _, pool := range pools {
+		stored, err := a.Kinds.IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
+		if err != nil {
+			continue // Without the pod's name, the error still names the node that has the address.
+		}
+		if allocations, err := v2beta1.DecodeAllocations(stored.Status.AllocatedIPs); err == nil && allocations[addr].Pod != "" {
+			return allocations[addr].Pod
+		}
+	}
+	return ""
+}

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// addressOwnerOfPod returns what the pod's addresses belong to: the pod itself, or something that outlives
+// it, such as a StatefulSet pod's name or a virtual machine.
+func (a *Agent) addressOwnerOfPod(pod *corev1.Pod) identity.Identity {
+	return a.config.Identities().IdentityOf(pod)
+}
+
+// watchPods registers the pod event handlers. They prepare addresses for each pod that is bound to this node,
+// and forget deleted pods. They also enqueue a pod's SpiderEndpoint when the pod finishes (to delete the
+// object) or gets a new owner (to update it).
+func (a *Agent) watchPods(ctx context.Context) error {
+	return a.pods.Informer.On(
+		func(was, pod *corev1.Pod) {
+			if !cluster.AwaitsAddress(pod) {
+				a.demand.cancelExpectedAdd(identity.RuntimePodUID(pod))
+				if was == nil || cluster.AwaitsAddress(was) {
+					a.releasePreassignedAddresses(pod)
+				}
+			}
+			if was == nil && a.config.Identities().MayInheritAddresses(pod) && a.config.Identities().DeclinesKeptAddresses(pod) {
+				a.endpoints.Enqueue(pod.Namespace, pod.Name)
+			}
+			a.warnIfPodInWrongNetwork(was, pod)
+			hadIP := was != nil && was.Status.PodIP != ""
+			if pod.Status.PodIP != "" && !hadIP {
+				a.warnIfSecondDefaultRoute(pod)
+				// The pod has an IP, so no further ADD will come. There may have been none at all.
+				if a.config.Identities().MayInheritAddresses(pod) {
+					a.endpoints.Enqueue(pod.Namespace, pod.Name)
+				}
+			}
+			hadEnded := was != nil && cluster.HasTerminalPhase(was)
+			switch {
+			case was == nil && cluster.AwaitsAddress(pod) && !identity.IsMirrorPod(pod):
+				a.preparations.Go(func() { a.prepareAddressesForPod(ctx, pod) })
+			case cluster.HasTerminalPhase(pod) && !hadEnded,
+				was != nil && identity.IsAdoptable(was) != identity.IsAdoptable(pod),
+				was != nil && a.addressOwnerOfPod(was) != a.addressOwnerOfPod(pod):
+				a.endpoints.Enqueue(pod.Namespace, pod.Name)
+				a.leaks.triggerLeakCheck()
+			}
+		},
+		func(pod *corev1.Pod) {
+			a.demand.cancelExpectedAdd(identity.RuntimePodUID(pod))
+			a.releasePreassignedAddresses(pod)
+			a.routeNotes.forgetPod(pod)
+			if !identity.IsMirrorPod(pod) {
+				a.lessee.Forget(identity.RuntimePodUID(pod))
+				a.leaks.recordPodDeletion(pod)
+			}
+			a.leaks.triggerLeakCheck()
+			id := a.addressOwnerOfPod(pod)
+			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
+			if _, counted := a.config.Identities().OwnerKindListingPods(id.EndsWith); counted || id.IsVirtualMachine() {
+				// The controller does not watch virtual machines or custom owner kinds. A write of the
+				// SpiderEndpoint tells the controller that their pod is gone.
+				a.endpoints.Enqueue(pod.Namespace, id.Name)
+			}
+		})
+}

@@ -1,0 +1,121 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	cnitypes "github.com/containernetworking/cni/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// journalChangedMessage is the reason given when the journal changed while a release request was handled.
+const journalChangedMessage = "it has changed meanwhile: ask again"
+
+// handleManualAddressRelease serves an operator's request to release an address. For an assigned address, it
+// runs the agent's periodic leak check (leaks.go) at once. For an address with an IP conflict, it ends the
+// quarantine, which is meant for when the external host no longer uses the address. No pod or sandbox loses
+// an address.
+func (a *Agent) handleManualAddressRelease(ctx context.Context, q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
+	if !q.Address.IsValid() {
+		return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the request names no address"}
+	}
+	if err := a.checkReadyToAssign(); err != nil {
+		return nil, err
+	}
+	e, ok := a.journalEntryOfAddress(q.Address)
+	switch {
+	case !ok:
+		return &cni.ReleaseResult{Reason: "no pod of node " + a.node.Name + " has it, and the node gives up its lease when another node needs it"}, nil
+	case e.InConflict():
+		return a.endIPConflictQuarantine(q)
+	case e.State == lease.Assigned, e.State == lease.Placing && !e.GivenUp():
+		return a.releaseAssignedAddressIfLeaked(ctx, q, e)
+	case e.State == lease.Retained:
+		return &cni.ReleaseResult{Reason: "it is kept for " + e.Identity().String()}, nil
+	}
+	return &cni.ReleaseResult{Reason: "it is released already: it is " + string(e.State)}, nil
+}
+
+func (a *Agent) journalEntryOfAddress(addr netip.Addr) (lease.Entry, bool) {
+	entries := a.lessee.Entries()
+	i := slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr == addr })
+	if i < 0 {
+		return lease.Entry{}, false
+	}
+	return entries[i], true
+}
+
+// endIPConflictQuarantine ends the quarantine of an address that had an IP conflict.
+func (a *Agent) endIPConflictQuarantine(q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
+	result := &cni.ReleaseResult{Released: true, Reason: "pods can have it, although an external host had it at the last probe"}
+	if q.DryRun {
+		return result, nil
+	}
+	ended, err := a.lessee.EndConflict(q.Address)
+	if err != nil {
+		return nil, err
+	}
+	if !ended {
+		return &cni.ReleaseResult{Reason: journalChangedMessage}, nil
+	}
+	a.leaseLoop.triggerReconcile()
+	return result, nil
+}
+
+// releaseAssignedAddressIfLeaked releases all addresses of a pod that does not exist or has finished, and whose
+// sandboxes are gone. [leakCollector.check] would do the same at its next check.
+func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
+	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
+	pod, err := a.pods.FetchPodOfEntry(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	if a.pods.IsLocalWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
+		return &cni.ReleaseResult{Reason: "pod " + name + " has it: delete the pod"}, nil
+	}
+	if !a.pods.IsLocalWithUID(pod, uid) {
+		pod = nil
+	}
+	entries := a.lessee.OfPod(uid)
+	if len(entries) == 0 { // A DEL came while the pod was being fetched.
+		return &cni.ReleaseResult{Reason: journalChangedMessage}, nil
+	}
+	seen := a.netns.groupSandboxesByExistence(entries)
+	switch {
+	case len(seen.present) > 0:
+		return &cni.ReleaseResult{Reason: fmt.Sprintf(
+			"pod %s is gone or has finished, but its sandbox still has a network namespace on node %s. End it there with: crictl stopp %s",
+			name, a.node.Name, strings.Join(seen.present, " "))}, nil
+	case !seen.allGone():
+		return a.releaseRefusalForUnknownSandbox(name), nil
+	case !q.DryRun:
+		defer a.leaks.explainReleasesOfPod(assignment.ByCommand, uid)()
+		if err := a.leaks.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
+			return nil, err
+		}
+		if now, ok := a.journalEntryOfAddress(q.Address); ok && now.Owner == e.Owner && now.State == lease.Assigned {
+			return a.releaseRefusalForUnknownSandbox(name), nil
+		}
+	}
+	reason := "pod " + name + ", which had it, is gone or has finished"
+	for _, other := range entries {
+		if other.Addr != q.Address {
+			reason += ", and " + other.Addr.String() + " goes with it"
+		}
+	}
+	return &cni.ReleaseResult{Released: true, Reason: reason}, nil
+}
+
+// releaseRefusalForUnknownSandbox returns the response for a pod whose sandboxes may or may not still exist.
+func (a *Agent) releaseRefusalForUnknownSandbox(pod string) *cni.ReleaseResult {
+	return &cni.ReleaseResult{Reason: fmt.Sprintf(
+		"pod %s is gone or has finished, but node %s does not show whether its sandbox is: the agent releases the address by itself, after the time that the kubelet has to end the sandbox",
+		pod, a.node.Name)}
+}

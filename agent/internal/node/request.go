@@ -1,0 +1,121 @@
+package node
+
+import (
+	"encoding/json"
+	"net/netip"
+	"slices"
+
+	"go4.org/netipx"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// addressOwnerOfAttachment returns the pod UID and interface of a CNI attachment, which together own its
+// addresses.
+func addressOwnerOfAttachment(at cni.Attachment) lease.Owner {
+	return lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}
+}
+
+// sandboxOf returns the sandbox of an attachment.
+func sandboxOf(at cni.Attachment) lease.Sandbox {
+	return lease.Sandbox{Owner: addressOwnerOfAttachment(at), Container: at.ContainerID}
+}
+
+// masterInterfaceOf returns the master interface that an ADD names, or nil.
+func masterInterfaceOf(q *cni.AddRequest) *selection.ParentInterface {
+	if q.Master == nil {
+		return nil
+	}
+	return &selection.ParentInterface{Name: q.Master.Name, Addresses: q.Master.Addresses}
+}
+
+// newLeaseRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
+// enough for a pod that already has addresses.
+func newLeaseRequest(q *cni.AddRequest) lease.Request {
+	return lease.Request{
+		Owner:     addressOwnerOfAttachment(q.Attachment),
+		Container: q.ContainerID, Network: q.Network,
+		Namespace: q.Pod.Namespace, Pod: q.Pod.Name,
+	}
+}
+
+// withAddressOwnerFromPod returns the request with two facts added from the Pod object. The first is what the
+// addresses belong to, such as a StatefulSet pod's name or a virtual machine. The second is the pod's
+// top-level owner, which the SpiderEndpoint shows.
+func withAddressOwnerFromPod(r lease.Request, pod *selection.Pod) lease.Request {
+	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
+		r.Owner.PodUID = pod.UID
+	}
+	id := pod.Identity
+	r.Pod, r.Kind, r.Bearer, r.Sticky, r.EndsWith = id.Name, id.Kind, id.Pod, id.Sticky, id.EndsWith
+	r.OwnerKind, r.OwnerName = pod.OwnerKind, pod.OwnerName
+	return r
+}
+
+// buildRequest selects the pools, and builds the request for the interface's kept, static and new addresses.
+func (a *Agent) buildRequest(x *addition) {
+	x.Request = x.Bare
+	r := &x.Request
+	for _, s := range x.Static {
+		r.Chosen = append(r.Chosen, s.Addr)
+	}
+	r.OnlyChosen = selection.OverrideKeptAddresses(x.Pod, x.Static)
+	if len(x.In.IPAMClaim.IPs) > 0 {
+		r.HeldFor = ipamclaim.PinHolder(r.Namespace, x.In.IPAMClaim.Name).Identity()
+	}
+	network := x.networkToStore()
+	use := cluster.AddressUse{Network: network.Name, Link: network.Link, PodOrder: cluster.OrderOfPod(x.Pod.Object)}
+	r.Renew = func(_ netip.Addr, stored json.RawMessage) json.RawMessage {
+		return cluster.WithUse(stored, use)
+	}
+	if x.Selected, x.PoolsErr = x.selectPools(); x.PoolsErr == nil {
+		x.PoolsErr = a.addPoolsToRequest(x, use)
+	}
+	if r.Match = nil; r.Sticky {
+		x.judgeKeptAddresses()
+		r.Unsurveyed = func(stored json.RawMessage) bool { return a.surveys.isFirstSurveyPending(x, stored) }
+	}
+}
+
+// addPoolsToRequest adds the addresses that the interface may have of the selected pools, with the pod's routes for
+// that interface.
+func (a *Agent) addPoolsToRequest(x *addition, use cluster.AddressUse) (err error) {
+	r, selected := &x.Request, x.Selected
+	if !x.IsAhead() {
+		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
+			return err
+		}
+	}
+	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
+	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
+		if encode, ok := a.pools.currentEncoder(addr, stored, selected, use); ok {
+			return encode(addr)
+		}
+		return cluster.WithUse(stored, use)
+	}
+	r.Families, err = a.demand.poolsByFamily(selected, use)
+	pools := x.Pools()
+	for _, family := range r.Families {
+		for i, p := range family {
+			family[i].Ranges = selection.Narrow(&x.In, pools[i], p.Ranges)
+			family[i].Unsurveyed = p.Unsurveyed && !x.hasAwaitedSurvey(pools[i])
+		}
+		pools = pools[len(family):]
+	}
+	return err
+}
+
+// requestForAllVersions returns the request with an unusable pool for each IP version that only a kept address can serve.
+func (x *addition) requestForAllVersions() lease.Request {
+	r := x.Request
+	r.Families = slices.Clone(r.Families)
+	for _, u := range x.Selected.Unserved {
+		r.Families = append(r.Families, []lease.Pool{{IPv6: u.Version == 6, Ranges: &netipx.IPSet{}, Unusable: agent.InvalidConfigError(u.Err)}})
+	}
+	return r
+}

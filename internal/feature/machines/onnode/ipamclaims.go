@@ -1,0 +1,276 @@
+package onnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+const (
+	// ipamClaimRetryPause is the pause after a failed write of an IPAMClaim's status. [ipamClaimResyncPeriod]
+	// is the pause after a successful write. Even a successful write is repeated, because the IPAMClaim may
+	// have been recreated.
+	ipamClaimRetryPause   = 2 * time.Second
+	ipamClaimResyncPeriod = 10 * time.Minute
+	// concurrentIPAMClaimReads limits the memory of many small pods that name one large IPAMClaim.
+	concurrentIPAMClaimReads = 8
+)
+
+// ipamClaimTracker reads the IPAMClaims of this node's pods, and keeps their status up to date in the background.
+// It remembers the outcome of the last CNI ADD for each pod interface that refers to an IPAMClaim, until the pod is
+// deleted. The addresses in a status come from the journal at the time of the write.
+//
+// mu guards states, and is not held during a request.
+type ipamClaimTracker struct {
+	*agent.Parts
+
+	wake chan struct{}
+	// reads has an element for each read of IPAMClaims that is under way.
+	reads  chan struct{}
+	mu     sync.Mutex
+	states map[lease.Owner]trackedIPAMClaim
+}
+
+type trackedIPAMClaim struct {
+	// addErr is the error of the last ADD, and nextWrite is when the status is to be written next.
+	addErr    error
+	nextWrite time.Time
+}
+
+// withTrackedIPAMClaim calls f with the tracker's record for a pod interface, while holding the lock. f may
+// change the record.
+func (c *ipamClaimTracker) withTrackedIPAMClaim(pod *selection.Pod, ifname string, f func(*trackedIPAMClaim)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
+	state := c.states[owner]
+	f(&state)
+	c.states[owner] = state
+}
+
+// recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim.
+func (c *ipamClaimTracker) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
+	if len(pod.IPAMClaims) > 0 {
+		c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
+		clock.Wake(c.wake)
+	}
+}
+
+func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
+}
+
+// ofInterface returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
+// IPAMClaim does not exist, the plugin retries the ADD for some seconds: a pod often starts before its
+// IPAMClaims are created.
+//
+// Each call reads the IPAMClaim. Agents do not watch IPAMClaims, because their number grows with the cluster,
+// so nothing would show that a copy is outdated. A status is always written after its object is created.
+func (c *ipamClaimTracker) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
+	name, ok := pod.IPAMClaims[q.Interface]
+	if !ok {
+		return none, nil
+	}
+	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, q.Interface, name)
+	if ipamClaim == nil {
+		return none, err
+	}
+	// Before the ADD, only the name of the NetworkAttachmentDefinition is known.
+	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])
+	if ipamClaim.Spec.Network != network && c.keepsAddressesWithoutIPAMClaim(pod, ipamClaim) {
+		return none, nil
+	}
+	if q.Network != "" && ipamClaim.Spec.Network != q.Network {
+		// Only an ADD in the IPAMClaim's own network may change its status.
+		c.recordAddResult(pod, q.Interface, nil)
+		return none, agent.InvalidConfigError(fmt.Errorf(
+			"IPAMClaim %s is for network %q (spec.network), and interface %s is in %q: remove the claim's finalizers and delete it, and the next claim gets an address of this network",
+			ipamClaim.Name, ipamClaim.Spec.Network, q.Interface, q.Network))
+	}
+	return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
+}
+
+// keepsAddressesWithoutIPAMClaim reports whether the pod's virtual machine is served without the IPAMClaim if the
+// IPAMClaim is for another network. That applies to a generated IPAMClaim, because the ipam-extensions do not
+// update it when the machine changes its network. The controller deletes it once its address is unused.
+func (c *ipamClaimTracker) keepsAddressesWithoutIPAMClaim(pod *selection.Pod, ipamClaim *ipamclaim.IPAMClaim) bool {
+	owner := ipamClaim.OwningMachine()
+	return owner != nil && owner.Name == pod.Machine && c.Config.Identities().Machines
+}
+
+// findGeneratedIPAMClaimName returns the name of the IPAMClaim that the ipam-extensions generate for an interface
+// of the pod's virtual machine. The result is empty if the machine's networks do not show the interface.
+func (c *ipamClaimTracker) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.Pod, ifname string) (string, error) {
+	networks, err := fetchMachineNetworks(ctx, c.Kube, pod)
+	for i, n := range slices.DeleteFunc(networks, func(n kubevirt.Network) bool { return n.Primary }) {
+		if ifname == selection.KubeVirtInterfaceName(n.Name) || ifname == selection.OrdinalInterfaceName(i+1) {
+			return ipamclaim.GeneratedName(pod.Machine, n.Name), nil
+		}
+	}
+	return "", err
+}
+
+// fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
+// after the interface. Interfaces of a virtual machine that share one reference each get their generated
+// IPAMClaim. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with manifests of
+// earlier releases.
+func (c *ipamClaimTracker) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
+	if pod.Machine != "" && pod.SharesIPAMClaimReference(ifname) && !pod.IsIPAMClaimNamedAfterInterface(name, ifname) {
+		generated, err := c.findGeneratedIPAMClaimName(ctx, pod, ifname)
+		if err != nil {
+			return nil, fmt.Errorf("find the IPAMClaim of interface %s: %w", ifname, err)
+		}
+		name = cmp.Or(generated, name)
+	}
+	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, agent.ErrRetrySoon)
+	options := metav1.SingleObject(metav1.ObjectMeta{Name: name})
+	if name == "" {
+		options = metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}
+		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, agent.ErrRetrySoon)
+	}
+	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
+	found, err := c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
+	if apierrors.IsForbidden(err) {
+		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
+		// API server is past that stage.
+		if _, err := c.OwnNode.Fetch(ctx); err != nil {
+			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
+		}
+		if found, err = c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
+			return nil, nil
+		}
+	}
+	if apierrors.IsNotFound(err) {
+		return nil, fmt.Errorf("interface %s names an IPAMClaim, and the cluster lacks that kind (%w): install the CustomResourceDefinition %s "+
+			"of k8snetworkplumbingwg/ipamclaims, or remove allowPersistentIPs from the network", ifname, err, ipamclaim.CRDName)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
+	}
+	if found == nil {
+		return nil, missing
+	}
+	return found, nil
+}
+
+// findIPAMClaim returns the first selected IPAMClaim whose name is wanted, or nil.
+func (c *ipamClaimTracker) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
+	select {
+	case c.reads <- struct{}{}:
+		defer func() { <-c.reads }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	_, err = bounded.List(ctx, c.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
+		if isWanted(listed.Name) {
+			found = listed
+		}
+		return found == nil
+	})
+	return found, err
+}
+
+// run keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.
+func (c *ipamClaimTracker) run(ctx context.Context) error {
+	for pause := time.Duration(0); clock.Sleep(ctx, pause, c.wake); {
+		pause = c.WriteDueStatuses(ctx)
+	}
+	return nil
+}
+
+// WriteDueStatuses writes the status of each IPAMClaim whose write is due, and returns the pause
+// until the next call.
+func (c *ipamClaimTracker) WriteDueStatuses(ctx context.Context) time.Duration {
+	pause := ipamClaimResyncPeriod
+	for _, cached := range c.Pods.Informer.All() {
+		if !identity.RefersToIPAMClaim(cached) {
+			continue
+		}
+		pod := selection.DecodePod(cached, c.Config.Identities())
+		for ifname, name := range pod.IPAMClaims {
+			if err := c.writeStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
+				c.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
+				c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
+				pause = ipamClaimRetryPause
+			}
+		}
+	}
+	return pause
+}
+
+// writeStatusIfDue writes the status of one IPAMClaim if a write is due. During a live migration,
+// only the node that has the lease writes it.
+func (c *ipamClaimTracker) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
+	var due bool
+	var addErr error
+	c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
+		if due, addErr = !c.Now().Before(s.nextWrite), s.addErr; due {
+			s.nextWrite = c.Now().Add(ipamClaimResyncPeriod)
+		}
+	})
+	if !due || !cluster.WouldRecreateSandbox(pod.Object) {
+		return nil
+	}
+	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
+	assigned, err := agent.AssignedConfigs(c.Lessee, func(e *lease.Entry) bool {
+		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
+	})
+	nothingToReport := len(assigned) == 0 && addErr == nil
+	if err != nil || nothingToReport {
+		return err
+	}
+	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, ifname, name)
+	if errors.Is(err, agent.ErrRetrySoon) || apierrors.IsNotFound(err) {
+		return nil
+	}
+	if ipamClaim == nil {
+		return err
+	}
+	was := ipamClaim.Status
+	ipamClaim.Status = ipamClaimStatusAfterAdd(ipamClaim, pod.Object.Name, assigned, addErr)
+	if !reflect.DeepEqual(was, ipamClaim.Status) {
+		_, err = c.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
+	}
+	return err
+}
+
+// ipamClaimStatusAfterAdd returns the status that an IPAMClaim gets after an ADD. The status lists the assigned
+// addresses, or reports addErr if the ADD has assigned none.
+func ipamClaimStatusAfterAdd(ipamClaim *ipamclaim.IPAMClaim, pod string, assigned []cluster.AddressConfig, addErr error) ipamclaim.Status {
+	if len(assigned) == 0 {
+		return ipamClaim.Status.WithAllocationFailure(pod, addErr)
+	}
+	var prefixes []netip.Prefix
+	for _, d := range assigned {
+		inOtherNetwork := ipamClaim.OwningMachine() != nil && d.Network != "" && d.Network != ipamClaim.Spec.Network
+		if inOtherNetwork && !slices.Contains(ipamClaim.Status.Addresses(), d.Prefix.Addr()) {
+			return ipamClaim.Status.WithOtherNetwork(pod, d.Network, d.Prefix)
+		}
+		prefixes = append(prefixes, d.Prefix)
+	}
+	return ipamClaim.Status.WithAssignedAddresses(pod, prefixes)
+}

@@ -1,0 +1,117 @@
+// Package onnode is what the agent does for KubeVirt's virtual machines. It reads their IPAMClaims and writes the status
+// (ipamclaims.go), guards a live migration and mends a failed one (migration.go), and tells the plugins which
+// interfaces belong to a guest.
+package onnode
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Feature serves the pods of virtual machines, and other pods with IPAMClaims.
+type Feature struct {
+	agent.NoFeature
+	*ipamClaimTracker
+}
+
+// New returns the feature.
+func New(parts *agent.Parts) *Feature {
+	return &Feature{ipamClaimTracker: &ipamClaimTracker{
+		Parts: parts, wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{},
+	}}
+}
+
+// Watch implements [agent.Feature].
+func (f *Feature) Watch() error {
+	return f.Pods.Informer.On(func(was, pod *corev1.Pod) {
+		if was == nil && identity.RefersToIPAMClaim(pod) {
+			clock.Wake(f.wake) // The pod's ADD may have come before this event.
+		}
+	}, f.forgetPod)
+}
+
+// Loops implements [agent.Feature].
+func (f *Feature) Loops() []agent.Loop {
+	return []agent.Loop{
+		agent.Every(failedMigrationCheckPeriod, f.Log, "take addresses back after a failed migration", f.ReclaimAfterFailedMigration),
+		f.run,
+	}
+}
+
+// Candidates passes the addresses of the interface's IPAMClaim to the selection.
+func (f *Feature) Candidates(ctx context.Context, x *agent.Addition) (_ agent.Candidates, err error) {
+	if x.Pod.Machine == "" && len(x.Pod.IPAMClaims) == 0 {
+		return nil, nil
+	}
+	x.Given.IPAMClaim, err = f.ofInterface(ctx, x.Pod, x.CNI)
+	return &guest{Addition: x, feature: f}, err
+}
+
+// guest is the feature's part in one ADD.
+type guest struct {
+	agent.NoCandidates
+	*agent.Addition
+	feature *Feature
+}
+
+func (x *guest) Choose(ctx context.Context) error {
+	if err := x.feature.refuseGuestWithUnknownAddress(ctx, x.CNI, x.Pod, &x.Selected); err != nil {
+		return cmp.Or(x.PoolsErr, err)
+	}
+	return nil
+}
+
+func (x *guest) Report(_ []lease.Entry, err error) {
+	x.feature.recordAddResult(x.Pod, x.CNI.Interface, err)
+}
+
+// Amend says whether the interface belongs to a guest. One that a migrating guest already uses gets no address probes:
+// they would find the guest itself, or draw its traffic to this node.
+func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry, result *cni.AddResult) (err error) {
+	if f.mayGuestUseAddressesElsewhere(pod, entries) {
+		for i := range result.Addresses {
+			result.Addresses[i].ConflictDetection, result.Addresses[i].GatewayDetection = false, false
+		}
+	}
+	result.Machine, err = f.isInterfacePassedToMachine(ctx, pod, q)
+	return err
+}
+
+// fetchMachineNetworks returns the networks of the pod's VirtualMachineInstance. It returns none if the instance
+// is gone, or if the agent lacks the RBAC permission, as with manifests of earlier releases.
+func fetchMachineNetworks(ctx context.Context, clients *kube.Clients, pod *selection.Pod) ([]kubevirt.Network, error) {
+	machine, err := kubevirt.FetchMachine(ctx, clients.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		return nil, nil
+	}
+	return machine.Networks, err
+}
+
+// isInterfacePassedToMachine reports whether a virtual machine takes over the interface of an ADD, with its
+// address. With the bindings masquerade and passt, the pod keeps its first interface and sends for the guest.
+// The pod does not show every binding, so the instance is read if the first interface is on a link of the node.
+func (f *Feature) isInterfacePassedToMachine(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (bool, error) {
+	byAnnotations := pod.PassesInterfaceToVM(q.Interface)
+	if pod.Machine == "" || q.Interface != cluster.FirstInterface || q.Link == "" || identity.UsesMasquerade(pod.Object) {
+		return byAnnotations, nil
+	}
+	networks, err := fetchMachineNetworks(ctx, f.Kube, pod)
+	if len(networks) == 0 {
+		return byAnnotations, err
+	}
+	return slices.ContainsFunc(networks, func(n kubevirt.Network) bool { return n.Primary && n.Bridged }), nil
+}

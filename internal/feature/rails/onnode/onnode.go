@@ -1,0 +1,117 @@
+// Package onnode answers DRANET on a socket of its own, and passes each request to the agent as a CNI ADD or DEL.
+package onnode
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Feature gives addresses to DRANET's NICs.
+type Feature struct {
+	agent.NoFeature
+	*agent.Parts
+	socket string
+}
+
+// New returns the feature. With an empty path, it opens no socket.
+func New(parts *agent.Parts, socket string) *Feature { return &Feature{Parts: parts, socket: socket} }
+
+// Candidates passes the pools of a NIC's profile to [dranet.PoolsOfProfile].
+func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+	x.Given.Profile = dranet.RequestedPoolNames(x.CNI)
+	return nil, nil
+}
+
+// dranetTimeout is shorter than DRANET's own timeout of ten seconds, so that the pod's event shows why a
+// request failed.
+const dranetTimeout = 9 * time.Second
+
+// Serve serves DRANET's profile provider webhook until ctx ends.
+func (f *Feature) Serve(ctx context.Context) error {
+	if f.socket == "" {
+		return nil
+	}
+	l, err := agent.Listen(f.socket)
+	if err != nil {
+		return err
+	}
+	return agent.Serve(ctx, l, f.Handler())
+}
+
+// Handler answers the requests of DRANET.
+func (f *Feature) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
+		agent.WriteJSON(w, http.StatusOK, map[string]bool{"cloudProvider": false, "profileProvider": true})
+	})
+	for path, answer := range map[string]func(context.Context, *dranet.ProfileRequest) (int, any){
+		"/GetProfileConfig": f.handleDRANETAdd, "/ReleaseProfileConfig": f.handleDRANETDel,
+	} {
+		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
+			var q dranet.ProfileRequest
+			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, agent.MaxRequestBytes)).Decode(&q); err != nil {
+				agent.WriteJSON(w, http.StatusBadRequest, "the agent cannot read the request: "+err.Error())
+				return
+			}
+			ctx, cancel := context.WithTimeout(r.Context(), dranetTimeout)
+			defer cancel()
+			status, body := answer(ctx, &q)
+			agent.WriteJSON(w, status, body)
+		})
+	}
+	return mux
+}
+
+func (f *Feature) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
+	q, err := r.ToCNIAdd()
+	if err != nil {
+		return http.StatusBadRequest, err.Error()
+	}
+	result, err := f.Add(ctx, q)
+	// Unlike the CNI plugin, DRANET does not retry while the agent is starting, so the agent retries here.
+	for errors.Is(err, lease.ErrNotStarted) && clock.Sleep(ctx, time.Second, nil) {
+		result, err = f.Add(ctx, q)
+	}
+	if err == nil {
+		return http.StatusOK, r.NICConfigFromResult(q.Interface, result)
+	}
+	_, taken := errors.AsType[*lease.TakenError](err)
+	cniErr := agent.CNIError(err)
+	switch {
+	case taken:
+		status = http.StatusConflict
+	case agent.HTTPStatus(err, cniErr) != http.StatusUnprocessableEntity:
+		status = http.StatusInternalServerError
+	case slices.ContainsFunc(dranet.RequestedPoolNames(q), func(name string) bool { _, ok := f.Pools.Get(name); return !ok }):
+		status = http.StatusNotFound
+	default:
+		status = http.StatusBadRequest
+	}
+	return status, cniErr.Error()
+}
+
+func (f *Feature) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
+	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return dra.IsInterface(e.Owner.Interface) }) {
+		for _, sandbox := range e.Sandboxes() {
+			if !r.ReleasesJournalEntry(&e, sandbox) {
+				continue
+			}
+			at := cni.Attachment{ContainerID: sandbox, Interface: e.Owner.Interface, Pod: cni.Pod{Namespace: e.Namespace, Name: e.PodName()}}
+			if err := f.Del(ctx, &cni.DelRequest{Attachment: at}); err != nil {
+				return http.StatusInternalServerError, err.Error()
+			}
+		}
+	}
+	return http.StatusOK, struct{}{}
+}

@@ -1,0 +1,225 @@
+// Package onnode carries out the requests of `kubectl holdfast renumber`. The lessee knows nothing of them: the old
+// address no longer matches the interface, so the lessee pins a new one, as after a change of networks. The old
+// address stays pinned until the SpiderEndpoint lists the new one, so the pod can fall back to it.
+package onnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// holderIndex lists the pools under the namespace/name of each holder for which they store a request.
+const holderIndex = "renumbered"
+
+// Feature offers a new address in the place of a kept one.
+type Feature struct {
+	agent.NoFeature
+	*agent.Parts
+}
+
+// New returns the feature.
+func New(parts *agent.Parts) *Feature {
+	// The informer is not running yet, and no other index has the name.
+	_ = parts.Pools.AddTypedIndexers(cache.TypedIndexers[*v2beta1.SpiderIPPool]{holderIndex: func(pool *v2beta1.SpiderIPPool) (names []string, _ error) {
+		for _, r := range renumber.RequestsIn(pool) {
+			names = append(names, r.Namespace+"/"+r.Name)
+		}
+		return names, nil
+	}})
+	return &Feature{Parts: parts}
+}
+
+// Candidates implements [agent.Feature].
+func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+	if x.IsAhead() {
+		return nil, nil
+	}
+	return &replacement{Addition: x, feature: f}, nil
+}
+
+// replacement is the feature's part in one ADD.
+type replacement struct {
+	agent.NoCandidates
+	*agent.Addition
+	feature *Feature
+	// pending lists the requests for the pod, and due those that apply to this interface.
+	pending, due []renumber.Request
+	// listed has the addresses of the pod's endpoint.
+	listed []lease.EndpointAddress
+	// failure is set once the replacement has failed.
+	failure string
+}
+
+// Gather finds the requests for the pod. It makes no request that the lessee would not make anyway.
+func (x *replacement) Gather(ctx context.Context) error {
+	if x.pending = x.feature.pendingRequests(&x.Bare); len(x.pending) == 0 {
+		return nil
+	}
+	e, err := x.feature.Lessee.ReadEndpoint(ctx, x.Bare)
+	x.listed = e.Addresses
+	return err
+}
+
+// Drop lets the pod fall back to its old address if no new one is available.
+func (x *replacement) Drop(failure error) bool {
+	if !x.In.Renumbering.Replacing || !meansNoAddressAvailable(failure) {
+		return false
+	}
+	x.failure = cmp.Or(agent.CNIError(failure).Details, failure.Error())
+	return true
+}
+
+// Report records an event on the pod with the outcome of each request.
+func (x *replacement) Report(entries []lease.Entry, err error) {
+	for _, request := range x.due {
+		if _, offered := x.Kept[request.Address]; offered && err == nil {
+			x.feature.recordRenumberEvent(x.Pod.Object, &request, entries, x.obstacleTo(&request))
+		}
+	}
+}
+
+// pendingRequests returns the requests for the pod name or virtual machine of a lease request, except for
+// addresses that this interface of this very pod has used.
+func (f *Feature) pendingRequests(r *lease.Request) (requests []renumber.Request) {
+	if !r.Sticky {
+		return nil
+	}
+	for _, pool := range f.Pools.By(holderIndex, r.Namespace+"/"+r.Pod) {
+		for _, request := range renumber.RequestsIn(pool) {
+			if request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind && !f.hasInterfaceUsedAddress(r.Owner, request.Address) {
+				requests = append(requests, request)
+			}
+		}
+	}
+	slices.SortFunc(requests, func(x, y renumber.Request) int { return x.Address.Compare(y.Address) })
+	return requests
+}
+
+// Narrow decides which addresses the interface replaces, and from which pools. An address that is to be
+// replaced never goes to another interface in place of a new one. While the pod has the interface of that address, no
+// other interface's address takes its place.
+func (x *replacement) Narrow() {
+	x.due = nil
+	n := &x.In.Renumbering
+	var others []netip.Addr
+	for _, request := range x.pending {
+		addr := request.Address
+		n.LastResort = append(n.LastResort, addr)
+		_, hasItsInterface := x.In.Networks()[request.Interface]
+		_, hasStatic := x.StaticInPlaceOf(addr)
+		if !hasStatic {
+			n.Refused = append(n.Refused, x.addressesListedBeside(&request)...)
+		}
+		switch {
+		case !isNewStart(x.Pod, &request):
+		case x.isRequestForInterface(&request):
+			if x.due = append(x.due, request); x.obstacleTo(&request) == "" {
+				n.Refused, n.Replacing = append(n.Refused, addr), true
+				x.In.OverridePool(addr, request.Pool)
+			}
+		case hasStatic:
+		case hasItsInterface && request.Interface != x.CNI.Interface:
+			n.Refused = append(n.Refused, addr)
+		default:
+			others = append(others, addr)
+		}
+	}
+	if n.Replacing {
+		n.Refused = append(n.Refused, others...)
+	}
+}
+
+// addressesListedBeside returns the endpoint's other addresses of the same IP version, as long as it lists the address of
+// a request on this interface. A replacement would have displaced that address, so they belong to other interfaces.
+func (x *replacement) addressesListedBeside(request *renumber.Request) (others []netip.Addr) {
+	isInPlace := func(a lease.EndpointAddress) bool {
+		return a.Addr == request.Address && x.Pod.InterfaceNameAfterMigration(a.Interface) == x.CNI.Interface
+	}
+	if !slices.ContainsFunc(x.listed, isInPlace) || selection.KnownAndDifferent(request.Network, x.CNI.Network) {
+		return nil
+	}
+	for _, a := range x.listed {
+		if a.Addr != request.Address && a.Addr.Is4() == request.Address.Is4() {
+			others = append(others, a.Addr)
+		}
+	}
+	return others
+}
+
+// obstacleTo says why an address cannot be replaced, or returns an empty string.
+func (x *replacement) obstacleTo(request *renumber.Request) string {
+	if static, ok := x.StaticInPlaceOf(request.Address); ok {
+		return fmt.Sprintf("%s asks for %s", static.From, static.Addr)
+	}
+	return x.failure
+}
+
+// isNewStart reports whether a request applies to a pod. A pod that has run keeps its addresses in a new
+// sandbox, and a migrating guest cannot change them.
+func isNewStart(pod *selection.Pod, request *renumber.Request) bool {
+	return pod.UID != request.RunningPodUID && !cluster.HadSandbox(pod.Object) && !pod.IsMigrationTarget
+}
+
+// hasInterfaceUsedAddress reports whether the journal shows that a CNI ADD has returned the address to this
+// interface of this very pod.
+func (f *Feature) hasInterfaceUsedAddress(owner lease.Owner, addr netip.Addr) bool {
+	return slices.ContainsFunc(f.Lessee.OfPod(owner.PodUID), func(e lease.Entry) bool {
+		return e.Owner == owner && e.Addr == addr && !e.Prepared()
+	})
+}
+
+// isRequestForInterface reports whether the address of a request would go to the interface of a CNI ADD. An
+// address follows its network if the pod's interfaces have changed since the request.
+func (x *replacement) isRequestForInterface(request *renumber.Request) bool {
+	k := selection.KeptAddress{Addr: request.Address, Interface: request.Interface, Network: selection.NetworkConfig{Name: request.Network}}
+	for _, a := range x.listed {
+		if a.Addr == request.Address { // A network may keep its name on another link.
+			k.Network.Link = selection.DecodeKept(lease.Kept{Detail: a.Detail}, selection.Kept).Network.Link
+		}
+	}
+	v := selection.NewHeir(&x.Given, &selection.SelectedPools{}).Judge(k)
+	if request.Interface == x.CNI.Interface && !selection.KnownAndDifferent(request.Network, x.CNI.Network) {
+		return v.Loss == "" // Otherwise the interface has left the network for which the request names a pool.
+	}
+	return v.Match != lease.NoMatch
+}
+
+// meansNoAddressAvailable reports whether a failure means that the pools are unusable or have
+// no address. After any other error, a new address may be pinned already, and the next CNI ADD continues with it.
+func meansNoAddressAvailable(err error) bool {
+	_, unusable := errors.AsType[*cni.Error](err)
+	_, exhausted := errors.AsType[*lease.ExhaustedError](err)
+	awaited := errors.Is(err, selection.ErrPoolAwaited)
+	return unusable || exhausted || awaited || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
+}
+
+// recordRenumberEvent records an event on the pod with the outcome of a request. entries are the interface's addresses,
+// and obstacle says why the old address could not be replaced.
+func (f *Feature) recordRenumberEvent(pod *corev1.Pod, request *renumber.Request, entries []lease.Entry, obstacle string) {
+	about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)
+	e := entries[max(0, slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
+	if e.Addr == request.Address {
+		f.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
+			"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
+			e.Owner.Interface, e.Addr, obstacle, selection.RenumberCommand(pod.Namespace, e.Addr))
+		return
+	}
+	f.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
+		e.Owner.Interface, e.Addr, agent.PoolOfEntry(&e), request.Address)
+}
