@@ -2,6 +2,7 @@
 // one package. The protocol by which nodes share addresses is below them, in package lease. It may import base and kube.
 //
 //	selection   which pools and addresses may a pod have?
+//	spelling    which addresses does a text mean, as people type it?
 //	ipamkeys    which addresses do the keys of a former IPAM allow?
 //	holder      who has an address, by pins, endpoints and pods?
 //	keep        is a pinned address still kept?

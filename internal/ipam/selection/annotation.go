@@ -1,6 +1,7 @@
 package selection
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/spelling"
 )
 
 // Pool selection reads these annotations. Their values are JSON. Unknown keys are ignored, as they are by
@@ -280,6 +282,7 @@ func decodeAnnotation(source, text, example string, into any) error {
 	if bounded.IsExceeded(err) {
 		return limitError(source, err)
 	}
+	err = cmp.Or(spelling.CheckCharacters(text), err)
 	return &InputError{Where: source, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), example)}
 }
 

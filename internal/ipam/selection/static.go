@@ -13,13 +13,14 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/spelling"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // AddressesAnnotation is the pod annotation that sets static addresses for its interfaces:
-// {"eth0":["10.6.0.11"],"net1":["10.7.0.11","fd07::11"]}. The pods of a StatefulSet, and of other owners
-// whose pods have ordinals, get the addresses in order: the pod with ordinal 0 gets the first address of each
-// IP version, and so on.
+// {"eth0":["10.6.0.11"],"net1":["10.7.0.11","fd07::11"]}, or a plain list (plainlist.go). The pods of a
+// StatefulSet, and of other owners whose pods have ordinals, get the addresses in order: the pod with ordinal 0
+// gets the first address of each interface and IP version, and so on.
 const AddressesAnnotation = "holdfast.dev/addresses"
 
 const exampleAddresses = `{"eth0":["10.6.0.11"]}`
@@ -82,6 +83,12 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	interfaces, unknown := in.Decoded.Interfaces()
 	checksNames := unknown == nil && !in.Decoded.mayHaveOutdatedAnnotations()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
+		if name == AnyInterface {
+			if own, err = in.shareOfPlainList(from, byInterface[name]); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if checksNames && in.Decoded.findInterface(interfaces, name) < 0 {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.vmInterfaceNamingHint())}
 		}
@@ -121,8 +128,17 @@ func addressesByInterface(annotations map[string]string, source string) (map[str
 		return nil, nil
 	}
 	var value map[string][]string
-	if err := decodeAnnotation(source, text, exampleAddresses, &value); err != nil {
+	if !strings.Contains(text, "{") {
+		items, err := splitPlainList(text)
+		if err != nil {
+			return nil, limitError(source, err)
+		}
+		value = map[string][]string{AnyInterface: items}
+	} else if err := decodeAnnotation(source, text, exampleAddresses, &value); err != nil {
 		return nil, err
+	}
+	if _, isPlain := value[AnyInterface]; isPlain && len(value) > 1 {
+		return nil, &InputError{Where: source, Reason: "an interface has no name: want " + exampleAddresses}
 	}
 	if err := bounded.Check(len(value), bounded.Interfaces, "interfaces"); err != nil {
 		return nil, limitError(source, err)
@@ -174,13 +190,12 @@ func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, rea
 // parseAddress parses an address. A prefix length is accepted and ignored, because the pool's prefix length
 // applies.
 func parseAddress(text string) (netip.Addr, error) {
-	text = strings.TrimSpace(text)
-	addr, err := netip.ParseAddr(text)
-	if prefix, other := netip.ParsePrefix(text); other == nil {
-		addr, err = prefix.Addr(), nil
+	addr, _, err := spelling.Address(text)
+	if errors.Is(err, spelling.ErrNoAddress) {
+		err = errors.New("want one like 10.6.0.11")
 	}
-	if err != nil || addr.Zone() != "" || addr.Is4In6() {
-		return netip.Addr{}, fmt.Errorf("%s is no address: want one like 10.6.0.11", quoteName(text))
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("%s is no address: %w", quoteName(strings.TrimSpace(text)), err)
 	}
 	return addr, nil
 }

@@ -51,7 +51,7 @@ func TestAddressIsChosenInEachPlaceThatPeopleUse(t *testing.T) {
 		"another interface's":          {ifname: "eth0", key: networksAnnotation, value: `[{"name":"m","ips":["10.6.5.7/16"]}]`, want: " of default/"},
 		"two of one version":           {ifname: "net1", key: networksAnnotation, value: `[{"name":"m","ips":["10.6.5.7","10.6.5.8"]}]`, want: "an interface gets one IPv4 address: name one; the pods of a StatefulSet get theirs by annotation holdfast.dev/addresses"},
 		"no address":                   {ifname: "net1", key: networksAnnotation, value: `[{"name":"m","ips":["five"]}]`, want: `ips in annotation k8s.v1.cni.cncf.io/networks of the pod: "five" is no address`},
-		"no JSON":                      {ifname: "eth0", key: AddressesAnnotation, value: `10.6.5.7`, want: `invalid format`},
+		"no JSON":                      {ifname: "eth0", key: AddressesAnnotation, value: `{eth0: 10.6.5.7}`, want: `invalid format`},
 		"an interface that is not got": {ifname: "eth0", key: AddressesAnnotation, value: `{"net1":["10.6.5.7"]}`, want: `it names interface "net1", and the pod gets eth0`},
 		"an address twice":             {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":["10.6.5.7","10.6.5.7"]}`, want: `it names 10.6.5.7 twice`},
 		"nothing":                      {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":[]}`, want: `it names no address: want {"eth0"`},
