@@ -33,7 +33,7 @@ func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool, isRouted bool) Operation {
 
 // PoolDefaultsPatch returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that
 // names its subnet. The patch also removes owner references to SpiderSubnets, which Spiderpool sets. Otherwise
-// Kubernetes would delete the pool together with the SpiderSubnet. Values from the user's manifest are never
+// Kubernetes would delete the pool together with the SpiderSubnet. Valid values from the user's manifest are never
 // rewritten, because GitOps tools would then reapply the manifest endlessly.
 func PoolDefaultsPatch(p *v2beta1.SpiderIPPool) []Operation {
 	if p.DeletionTimestamp != nil {

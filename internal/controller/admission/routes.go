@@ -90,30 +90,38 @@ type defaultsFunc func(object []byte) ([]Operation, field.ErrorList)
 // patchFunc returns further changes of an object that has no such errors.
 type patchFunc func(ctx context.Context, q *admissionv1.AdmissionRequest, object []byte) ([]Operation, error)
 
-// defaulting adds an object's missing defaults. It rejects an object that cannot be decoded, before the API server
+// defaulting respells an object's addresses, and adds its missing defaults. It rejects an object that cannot be decoded, before the API server
 // validates the schema. As an exception, an update passes if the stored object already fails to decode in the same way.
 func defaulting(defaults defaultsFunc, further ...patchFunc) decideFunc {
 	return func(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 		object, restoring := restoreEdits(q.Object.Raw)
-		operations, errs := defaults(object)
+		respelled := respellRequest(q, object)
+		operations, errs := defaults(respelled.Object)
 		if len(errs) > 0 && q.Operation == admissionv1.Update {
 			_, before := defaults(q.OldObject.Raw)
-			errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
-				return slices.ContainsFunc(before, func(old *field.Error) bool { return old.Error() == err.Error() })
-			})
+			errs = withoutErrorsOf(before, errs)
+		}
+		if len(errs) == 0 {
+			errs = respelled.Errs
 		}
 		if len(errs) > 0 {
 			return rejectionResponse(q, errs), nil
 		}
 		for _, patch := range further {
-			more, err := patch(ctx, q, object)
+			more, err := patch(ctx, q, respelled.Object)
 			if err != nil {
 				return nil, err
 			}
 			operations = append(operations, more...)
 		}
-		return responseWithPatch(&admissionv1.AdmissionResponse{Allowed: true}, append(restoring, operations...))
+		return responseWithPatch(&admissionv1.AdmissionResponse{Allowed: true, Warnings: respelled.Warnings}, slices.Concat(restoring, respelled.patch(), operations))
 	}
+}
+
+func withoutErrorsOf(stored, errs field.ErrorList) field.ErrorList {
+	return slices.DeleteFunc(errs, func(err *field.Error) bool {
+		return slices.ContainsFunc(stored, func(old *field.Error) bool { return old.Error() == err.Error() })
+	})
 }
 
 func decoding[T any](defaults func(*T) ([]Operation, field.ErrorList)) defaultsFunc {

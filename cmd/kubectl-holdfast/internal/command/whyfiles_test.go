@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
@@ -77,6 +78,32 @@ func TestWhyAcceptsTheExampleOfTheREADMEInAnyOrderAndWritesNothing(t *testing.T)
 			t.Errorf("%s was created", path)
 		}
 	}
+}
+
+func TestWhyUnderstandsTypedAddressesWithoutTheRightToADryRun(t *testing.T) {
+	c := newCluster(t, "typed")
+	c.reader()
+	pool := spiderDocument("SpiderIPPool", "name: typed", "subnet: 10.158.40.0/24, ips: [10.158.40.1 - 9]")
+	c.judges([]string{pool, workloadDocument("StatefulSet", "db", 2, `holdfast.dev/addresses: "10.158.40.7, 10.158.40.3"`)}, 0,
+		"is stored as 10.158.40.1-10.158.40.9", "10.158.40.7", "10.158.40.3")
+	c.judges([]string{strings.Replace(pool, " - ", "–", 1)}, 1, "spec.ips[0]", "en dash")
+}
+
+// reader runs all further commands as a user who may read everything, and write nothing.
+func (c *cluster) reader() {
+	c.Helper()
+	meta, all := metav1.ObjectMeta{Name: c.namespace + "-reader"}, []string{"*"}
+	_, err := c.kube.RbacV1().ClusterRoles().Create(c.Context(), &rbacv1.ClusterRole{
+		ObjectMeta: meta, Rules: []rbacv1.PolicyRule{{APIGroups: all, Resources: all, Verbs: []string{"get", "list"}}},
+	}, metav1.CreateOptions{})
+	c.must(err)
+	_, err = c.kube.RbacV1().ClusterRoleBindings().Create(c.Context(), &rbacv1.ClusterRoleBinding{
+		ObjectMeta: meta, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: meta.Name},
+		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: "User", Name: meta.Name}},
+	}, metav1.CreateOptions{})
+	c.must(err)
+	c.must(apitest.WriteKubeconfig(c.config, c.path, c.namespace, rest.ImpersonationConfig{UserName: meta.Name}))
+	c.await("the role to take effect", func() bool { code, _, _ := c.run("show", "pools"); return code == 0 })
 }
 
 func TestWhyReadsDirectoriesListsAndURLsTogether(t *testing.T) {

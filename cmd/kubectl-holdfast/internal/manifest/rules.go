@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"encoding/json"
 	"maps"
 	"net/netip"
 	"slices"
@@ -24,6 +25,7 @@ import (
 func (f *Files) CheckRules(storedPools why.PoolsByName, settings why.AgentSettings) {
 	objects, _ := Accepted[metav1.Object](f)
 	for _, o := range objects {
+		o.respellAddresses()
 		o.checkNameAndLabels()
 		o.checkPodCountAndSelector()
 	}
@@ -35,6 +37,20 @@ func (f *Files) CheckRules(storedPools why.PoolsByName, settings why.AgentSettin
 func (o *Object) refuseFields(errs field.ErrorList) {
 	for _, err := range errs[:min(len(errs), maxFaultsPerObject)] {
 		o.Refuse("%v", err)
+	}
+}
+
+// respellAddresses does what the webhook does, for an object that no dry run has shown to it.
+func (o *Object) respellAddresses() {
+	switch o.Value.(type) {
+	case *v2beta1.SpiderIPPool, *v2beta1.SpiderSubnet, *v2beta1.SpiderReservedIP:
+		text, _ := json.Marshal(o.Value) // It was decoded from JSON.
+		r := admission.Respell(text)
+		o.refuseFields(r.Errs)
+		if err := o.Adopt(r.Object); err != nil {
+			o.Refuse("%v", err)
+		}
+		o.Warnings = append(o.Warnings, slices.DeleteFunc(r.Warnings, func(w string) bool { return slices.Contains(o.Warnings, w) })...)
 	}
 }
 
