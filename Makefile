@@ -228,7 +228,7 @@ counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is 
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/internal/node
 	LONG=yes go test -count 1 -v -run '^(TestCoordinatorStaysWithinItsNetlinkBudgets|TestPluginsStayWithinTheirSystemCalls)$$' ./cmd/holdfast-cni
-	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/feature/dns ./internal/controller/gc ./internal/controller/pins
+	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/feature/dns ./internal/feature/backups ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission
 
 .PHONY: scale scale-controller

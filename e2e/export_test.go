@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/kubectl-holdfast/internal/export/ internal/feature/backups/onnode/onnode.go internal/ipam/survey/awaited.go internal/controller/pins/awaited.go
+//scenario:covers cmd/kubectl-holdfast/internal/export/ internal/feature/backups/ internal/ipam/survey/awaited.go
 //scenario:takes 2m
 
 package e2e

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
@@ -117,13 +118,13 @@ func MachineOf(pod metav1.Object) (name string, ok bool) { return identity.Virtu
 // Machine is the state of a virtual machine.
 //
 // Deprecated: it is internal to the agent.
-type Machine gc.VirtualMachineStatus
+type Machine gc.Owner
 
 // FindMachine returns a function that looks up virtual machines for a [Collector].
 //
 // Deprecated: it is internal to the agent.
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
-	find := gc.NewVirtualMachineLookup(client, held)
+	find := machines.OwnerKind(client, held, nil).Find
 	return func(ctx context.Context, namespace, name string) (Machine, error) {
 		m, err := find(ctx, namespace, name, true)
 		return Machine(m), err
@@ -151,10 +152,11 @@ func (c *Collector) collector() *gc.Collector {
 		return keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals(w)}, err
 	}
 	if c.Machine != nil {
-		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.VirtualMachineStatus, error) {
+		find := func(ctx context.Context, namespace, name string, _ bool) (gc.Owner, error) {
 			m, err := c.Machine(ctx, namespace, name)
-			return gc.VirtualMachineStatus(m), err
+			return gc.Owner(m), err
 		}
+		of.Kinds = []gc.OwnerKind{{Name: KindMachine, Find: find}}
 	}
 	return of
 }

@@ -13,10 +13,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/controller/refusals"
+	"github.com/holdfast-ipam/holdfast/internal/feature/backups"
 	"github.com/holdfast-ipam/holdfast/internal/feature/dns"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/feature/pernode/numbering"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber/requests"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/autopools"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
@@ -37,12 +40,17 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 	conf, o := &c.config, &c.options
 	hasWebhook := o.WebhookAddress != ""
 	claims := ipamclaims.NewPinner(term, conf.Identities().Machines)
+	ownerKinds := []gc.OwnerKind{
+		machines.OwnerKind(c.Kube.REST(), conf.Identities().Machines, claims.FindByAddress),
+	}
+	pools := c.poolSettings()
+	pools.Problems = []poolstatus.Problem{numbering.SharedParts}
 	return []listedDuty{
-		{"gc", always, gc.Config{Identities: conf.Identities(), IPAMClaims: claims.FindByAddress}.Duty},
+		{"gc", always, gc.Config{Identities: conf.Identities(), Kinds: ownerKinds}.Duty},
 		{"finalizers", always, gc.RemoveEndpointFinalizers},
 		{"fence", always, fence.Config{HoldDown: conf.HoldDown.Duration}.Duty},
 		{"pins", always, pins.Config{CheckPeriod: c.pinCheckPeriod}.Duty},
-		{"pools", always, c.poolSettings().Duty},
+		{"pools", always, pools.Duty},
 		{"pools", always, poolstatus.DefaultReservations},
 		{"nodes", always, c.untaintReadyNodes},
 		{"readiness", always, readiness.Config{Namespace: c.Namespace, Registry: c.Metrics}.Duty},
@@ -50,11 +58,12 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 		{"coordinators", always, clustercidr.Config{CiliumConfigMap: conf.CiliumConfigMap, RefreshInterval: c.cidrRefreshInterval}.Duty},
 		{"webhook", o.InAgent && hasWebhook, c.renewCertificate},
 
-		{"awaited", always, pins.PinAwaitedAddresses},
-		{"backups", always, gc.CopyAddressesForBackups},
-		{"erased", always, gc.RestoreErasedStatuses},
+		{"awaited", always, backups.PinAwaitedAddresses},
+		{"backups", always, backups.CopyAddressesForBackups},
+		{"erased", always, backups.RestoreErasedStatuses},
 		{"ipamclaims", always, claims.Duty},
 		{"pools", always, numbering.Duty},
+		{"renumber", always, requests.RemoveFinished},
 		{"policies", always, c.networkPolicySettings().Duty},
 		{"subnets", conf.Subnets.EnableSubnets, subnets.Config{Rules: c.admissionRules()}.Duty},
 		{"autopools", conf.Subnets.MakesPools(), autopools.Config{Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6}.Duty},

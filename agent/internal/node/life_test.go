@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -219,7 +220,7 @@ func (l *life) collector() *gc.Collector {
 		StatefulSet: func(context.Context, string, string) (keep.StatefulSet, error) {
 			return keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: 1}}, nil
 		},
-		Machine: gc.NewVirtualMachineLookup(l.Kube.REST(), true),
+		Kinds: []gc.OwnerKind{machines.OwnerKind(l.Kube.REST(), true, nil)},
 	}
 }
 

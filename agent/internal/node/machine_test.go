@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
@@ -34,7 +35,7 @@ const (
 func TestVirtualMachines(t *testing.T) {
 	s := serverAlone(t)
 	t.Run("WithoutKubeVirtNothingWantsTheAddress", func(t *testing.T) {
-		m, err := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm", true)
+		m, err := machines.OwnerKind(s.kube.Discovery().RESTClient(), true, nil).Find(t.Context(), "default", "vm", true)
 		if err != nil || m.Wanted || len(m.Pods) > 0 {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -81,7 +82,7 @@ func (s *realServer) finalize(t *testing.T, kind, name string) {
 }
 
 func machineIsWanted(t *testing.T, s *realServer) {
-	find := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), true)
+	find := machines.OwnerKind(s.kube.Discovery().RESTClient(), true, nil).Find
 	want := func(claim string, wanted bool) {
 		t.Helper()
 		if m, err := find(t.Context(), "default", "wanted", true); err != nil || m.Wanted != wanted {
@@ -101,7 +102,7 @@ func machineIsWanted(t *testing.T, s *realServer) {
 	want("a machine that is being deleted", false)
 	s.machine(t, instanceKind, "wanted")
 	want("an instance of a machine that is being deleted", true)
-	off := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), false)
+	off := machines.OwnerKind(s.kube.Discovery().RESTClient(), false, nil).Find
 	if m, err := off(t.Context(), "default", "wanted", true); err != nil || m.Wanted {
 		t.Errorf("with addresses held for no machine: %+v, %v", m, err)
 	}

@@ -97,7 +97,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		// These are requests whose bodies are limited.
 		"agent/internal/node/server.go", "internal/feature/rails/onnode/onnode.go", "internal/controller/admission/handler.go",
 		// These decode an answer of the API server into strings, in the place of client-go.
-		"internal/controller/gc/kubevirt.go", "internal/kube/ipamclaim/types.go", "internal/feature/subnets/autopools/client.go",
+		"internal/feature/machines/machines.go", "internal/kube/ipamclaim/types.go", "internal/feature/subnets/autopools/client.go",
 		"internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go",
 		// These patterns have passed checkPoolNames.
 		"internal/ipam/selection/pattern.go", "internal/ipam/selection/pattern.go", "internal/ipam/selection/named.go",

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
@@ -25,12 +24,8 @@ type Collector struct {
 	// StatefulSet returns the pod ordinals that a StatefulSet wants, and its policy for retaining addresses.
 	// The function makes a quorum read. It returns [lease.ErrNotFound] if the StatefulSet does not exist.
 	StatefulSet func(ctx context.Context, namespace, name string) (keep.StatefulSet, error)
-	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
-	// first. If Machine is nil, the addresses of virtual machines are kept.
-	Machine func(ctx context.Context, namespace, name string, withPods bool) (VirtualMachineStatus, error)
-	// IPAMClaims finds the namespace's IPAMClaim whose status lists the address, and returns it as a holder
-	// that the address can be pinned to. A nil function means that there are no IPAMClaims.
-	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error)
+	// Kinds lists the kinds of owner other than the name of a pod.
+	Kinds []OwnerKind
 	// Owner returns the pods that the owner of a SpiderEndpoint has or will create. The function fetches the
 	// owner by a quorum read. If Owner is nil, no pod counts as dropped by its owner.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.WantedPods, error)
@@ -168,7 +163,7 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 	if !changed {
 		return done, nil
 	}
-	if err := c.pinToIPAMClaims(ctx, b, done.Removed); err != nil {
+	if err := c.pinToHeirs(ctx, b, done.Removed); err != nil {
 		return BlockCleanupResult{}, err
 	}
 	if _, err := c.Cluster.PutBlock(ctx, *b); err != nil {
@@ -188,7 +183,7 @@ func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins 
 	}
 	for _, p := range pins {
 		verdicts[p] = keep.Wanted
-		i := slices.IndexFunc(found, func(l *pinOwnerLookup) bool { return l.pinOwner == ownerOf(p) })
+		i := slices.IndexFunc(found, func(l *pinOwnerLookup) bool { return l.owner == ownerOf(p) })
 		if found[i].err == nil {
 			lessee, _ := b.LesseeOf(p.Addr)
 			verdicts[p] = keep.Decide(p, lessee.Name, found[i].Facts)

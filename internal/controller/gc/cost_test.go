@@ -1,4 +1,4 @@
-package gc
+package gc_test
 
 import (
 	"context"
@@ -12,7 +12,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -89,7 +91,7 @@ func (s *subject) store() {
 }
 
 // collect does what the reconciler does for the block, and tells what has become of the pin.
-func (s *subject) collect(c *Collector) string {
+func (s *subject) collect(c *gc.Collector) string {
 	name := lease.Name(lease.BlockOf(s.pin.Addr))
 	done, err := c.RemoveUnneededPins(s.Context(), name, nil)
 	s.must(err)
@@ -130,10 +132,10 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { holder.IPAMClaims.RunWithContext(t.Context()) })
 	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true, Kinds: identity.StablePodOwnerKinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
-	r := &reconciler{Term: reconcile.Term{Cluster: c, Caches: reconcile.NewCaches(t.Context(), c, 0)}} // They stay empty, as if they had seen each deletion.
-	collector := &Collector{
-		Cluster: c, StatefulSet: r.fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
-		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Pod: NewPodLookup(c, rules), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
+	term := reconcile.Term{Cluster: c, Caches: reconcile.NewCaches(t.Context(), c, 0)} // They stay empty, as if they had seen each deletion.
+	collector := &gc.Collector{
+		Cluster: c, StatefulSet: gc.StatefulSetLookup(term), Kinds: []gc.OwnerKind{machines.OwnerKind(c.Kube().REST(), true, holder.FindByAddress)},
+		Owner: gc.NewWantedPodsLookup(c.Kube().REST(), rules), Pod: gc.NewPodLookup(c, rules), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
 	}
 
 	lookups := []struct {
@@ -206,5 +208,4 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 			t.Errorf("%s: want the same requests, and one list before and one after the mark", l.name)
 		}
 	}
-	checkCostOfBackups(t, config, fleet, c, &m)
 }

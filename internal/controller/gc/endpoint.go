@@ -179,8 +179,8 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, sur
 // The collector removes no address from such an endpoint. It would later conclude that the pod has given the address up,
 // although the pin may have been missing only until the lessee wrote a deleted block again.
 func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint) (bool, error) {
-	if identity.IsMachineEndpoint(e) {
-		return c.machineHasPodOf(ctx, e)
+	if identity.OfEndpoint(e, "").Holder().IsObject() {
+		return c.objectHasPodOf(ctx, e)
 	}
 	at, err := c.fetchPod(ctx, e.Namespace, e.Pod)
 	if at == nil {
@@ -192,15 +192,16 @@ func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint
 	return !runsWithoutAddress && !ignoresEndpoint, nil
 }
 
-// machineHasPodOf reports whether an endpoint has addresses of a pod that its virtual machine still has. The pods of a deleted
-// machine are not listed: its pins stay as long as their bearers, whatever the endpoint says.
-func (c *Collector) machineHasPodOf(ctx context.Context, e *lease.Endpoint) (bool, error) {
-	if c.Machine == nil || len(e.Addresses) == 0 {
+// objectHasPodOf reports whether an endpoint has addresses of a pod that its owner still has. The pods of a deleted
+// owner are not listed: its pins stay as long as their bearers, whatever the endpoint says.
+func (c *Collector) objectHasPodOf(ctx context.Context, e *lease.Endpoint) (bool, error) {
+	owner := identity.OfEndpoint(e, "").Holder()
+	if _, known := c.kindOf(owner); !known || len(e.Addresses) == 0 {
 		return false, nil
 	}
-	m, err := c.Machine(ctx, e.Namespace, e.Pod, false)
+	m, err := c.findOwner(ctx, owner, false)
 	if err == nil && m.Wanted {
-		m, err = c.Machine(ctx, e.Namespace, e.Pod, true)
+		m, err = c.findOwner(ctx, owner, true)
 	}
 	return slices.Contains(m.Pods, e.PodUID), err
 }

@@ -19,17 +19,16 @@
 //	set.go        a StatefulSet is deleted
 //	retention.go  a StatefulSet asks to retain its addresses
 //	owner.go      the owner of a pod is not a StatefulSet
-//	kubevirt.go   an address belongs to a virtual machine
+//	kinds.go      an address belongs to an object, such as a virtual machine
 //	request.go    an endpoint still awaits its first pod
 //	restore.go    an endpoint is deleted although its addresses are in use
 //
-// backup.go and finalizer.go have small duties of their own for endpoints.
+// finalizer.go has a small duty of its own for endpoints.
 package gc
 
 import (
 	"context"
 	"errors"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -80,8 +79,8 @@ type reconciler struct {
 type Config struct {
 	// Identities decides which pods and virtual machines keep their addresses.
 	Identities identity.AddressKeepingRules
-	// IPAMClaims is [Collector.IPAMClaims].
-	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (lease.Holder, bool, error)
+	// Kinds is [Collector.Kinds].
+	Kinds []OwnerKind
 }
 
 // Duty removes unneeded pins, SpiderEndpoints and IPBlocks.
@@ -94,8 +93,7 @@ func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r.collector = Collector{
 		Cluster:     c,
 		StatefulSet: r.fetchStatefulSet,
-		Machine:     NewVirtualMachineLookup(c.Kube().REST(), owners.Machines),
-		IPAMClaims:  conf.IPAMClaims,
+		Kinds:       conf.Kinds,
 		Owner:       NewWantedPodsLookup(c.Kube().REST(), owners),
 		Pod:         NewPodLookup(c, owners),
 		HasPins:     r.hasPins,

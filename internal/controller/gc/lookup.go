@@ -12,23 +12,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// pinOwner identifies the pod name or the virtual machine that a pin belongs to.
-type pinOwner struct {
-	namespace, name string
-	kind            lease.HolderKind
-	// objectKind is the API kind of a virtual machine or other object.
-	objectKind string
-}
-
-func ownerOf(p lease.Pin) pinOwner {
+// ownerOf returns the holder of a pin without its interface.
+func ownerOf(p lease.Pin) lease.Holder {
 	h := p.Holder()
-	return pinOwner{h.Namespace, h.Name, h.Kind, h.ObjectKind}
+	h.Interface = ""
+	return h
 }
 
 // pinOwnerLookup is the result of looking up the pod name or virtual machine that an address is pinned to. It
 // holds the facts found, or an error.
 type pinOwnerLookup struct {
-	pinOwner
+	owner lease.Holder
 	keep.Facts
 	err error
 }
@@ -44,7 +38,7 @@ func (c *Collector) lookUpPinOwners(ctx context.Context, pins []lease.Pin) []*pi
 	var found []*pinOwnerLookup
 	for _, p := range pins {
 		of := ownerOf(p)
-		if !slices.ContainsFunc(found, func(l *pinOwnerLookup) bool { return l.pinOwner == of }) {
+		if !slices.ContainsFunc(found, func(l *pinOwnerLookup) bool { return l.owner == of }) {
 			found = append(found, c.lookUpPod(ctx, of, pins))
 		}
 	}
@@ -67,14 +61,14 @@ func NewPodLookup(c *cluster.Client, rules identity.AddressKeepingRules) func(ct
 
 // lookUpPod fetches the pod with the name that addresses are pinned to. If they are pinned to a virtual
 // machine, it looks up the machine and its pods instead.
-func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.Pin) *pinOwnerLookup {
-	l := &pinOwnerLookup{pinOwner: owner}
-	if owner.kind != lease.HolderPodName {
+func (c *Collector) lookUpPod(ctx context.Context, owner lease.Holder, pins []lease.Pin) *pinOwnerLookup {
+	l := &pinOwnerLookup{owner: owner}
+	if owner.Kind != lease.HolderPodName {
 		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != owner })
-		l.Facts, l.err = c.lookUpVirtualMachine(ctx, owner, ownPins)
+		l.Facts, l.err = c.lookUpObject(ctx, owner, ownPins)
 		return l
 	}
-	l.Pod, l.err = c.fetchPod(ctx, owner.namespace, owner.name)
+	l.Pod, l.err = c.fetchPod(ctx, owner.Namespace, owner.Name)
 	return l
 }
 
@@ -84,11 +78,11 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*pinOwnerL
 	sets := map[key]keep.StatefulSet{}
 	errs := map[key]error{}
 	for _, l := range lookups {
-		name, _, ok := identity.SplitStatefulSetPodName(l.name)
-		if !ok || c.Stateless || l.kind != lease.HolderPodName || l.err != nil {
+		name, _, ok := identity.SplitStatefulSetPodName(l.owner.Name)
+		if !ok || c.Stateless || l.owner.Kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
-		of := key{l.namespace, name}
+		of := key{l.owner.Namespace, name}
 		if _, known := sets[of]; !known {
 			sets[of], errs[of] = c.StatefulSet(ctx, of.namespace, of.name)
 		}
@@ -106,12 +100,12 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*pinOwnerLook
 		if l.Endpoint != nil || l.err != nil {
 			continue
 		}
-		e, err := c.Cluster.Endpoint(ctx, l.namespace, l.name)
+		e, err := c.Cluster.Endpoint(ctx, l.owner.Namespace, l.owner.Name)
 		switch {
 		case err == nil:
 			l.Endpoint = &e
 		case !errors.Is(err, lease.ErrNotFound):
-			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.namespace, l.name, err)
+			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.owner.Namespace, l.owner.Name, err)
 		}
 	}
 	pinned := c.newEndpointPinChecker()
@@ -120,61 +114,6 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*pinOwnerLook
 			l.Endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.Endpoint)
 		}
 	}
-}
-
-// errUnknownOwnerKind is returned for a pin whose kind of owner this version of Holdfast cannot look up.
-var errUnknownOwnerKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
-
-// lookUpVirtualMachine returns the facts about a virtual machine that decide whether its pins stay. Listing the
-// namespace's launcher pods is costly. It is done only if a pin may have to be removed, and does not record
-// all pods that got its address. While two pods run the machine, podUID is empty.
-func (c *Collector) lookUpVirtualMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (keep.Facts, error) {
-	if owner.kind != lease.HolderMachine || c.Machine == nil {
-		return keep.Facts{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownOwnerKind)
-	}
-	if s, err := c.checkVMUsesAllPins(ctx, owner, pins); err != nil || s.OwnerWants {
-		return s, err
-	}
-	s := keep.Facts{Bearers: map[lease.Bearer]lease.PodAt{}}
-	for _, p := range pins {
-		for _, pod := range p.Bearers.All() {
-			at, err := c.fetchPod(ctx, owner.namespace, pod.Name)
-			if err != nil {
-				return keep.Facts{}, err
-			}
-			if at != nil && at.UID == pod.UID {
-				s.Bearers[pod] = at.PodAt
-			}
-		}
-	}
-	m, err := c.Machine(ctx, owner.namespace, owner.name, slices.ContainsFunc(pins, func(p lease.Pin) bool { return !p.Bearers.Complete() }))
-	if s.OwnerWants = m.Wanted; err != nil || len(m.Pods) == 0 {
-		return s, err
-	}
-	s.Pod = &keep.Pod{}
-	if m.Wanted && m.Current.Name != "" {
-		var current *keep.Pod
-		if current, err = c.fetchPod(ctx, owner.namespace, m.Current.Name); current != nil && current.UID == m.Current.UID {
-			s.Pod, current.Node = current, "" // A migration may have taken the lease to another node.
-		}
-	}
-	return s, err
-}
-
-// checkVMUsesAllPins is a cheap check for the usual case, in which all pins of a virtual machine stay.
-// That is so if the machine exists and its SpiderEndpoint lists every pinned address. The result then has
-// OwnerWants and Endpoint set. Otherwise the result is the zero value.
-func (c *Collector) checkVMUsesAllPins(ctx context.Context, owner pinOwner, pins []lease.Pin) (keep.Facts, error) {
-	m, err := c.Machine(ctx, owner.namespace, owner.name, false)
-	if err != nil || !m.Wanted {
-		return keep.Facts{}, err
-	}
-	e, err := c.Cluster.Endpoint(ctx, owner.namespace, owner.name)
-	unlisted := func(p lease.Pin) bool { return !e.Has(p.Addr) }
-	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != owner.kind || slices.ContainsFunc(pins, unlisted) {
-		return keep.Facts{}, cluster.IgnoreNotFound(err)
-	}
-	return keep.Facts{OwnerWants: true, Endpoint: &e}, nil
 }
 
 // fetchPod returns nil if the pod does not exist.

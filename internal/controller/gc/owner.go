@@ -54,17 +54,17 @@ func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*pinOwnerL
 	members := map[owner]identity.WantedPods{}
 	errs := map[owner]error{}
 	for _, l := range lookups {
-		if l.IsWanted(l.name) || l.kind != lease.HolderPodName || l.err != nil || !keep.HasOwner(l.Endpoint) {
+		if l.IsWanted(l.owner.Name) || l.owner.Kind != lease.HolderPodName || l.err != nil || !keep.HasOwner(l.Endpoint) {
 			continue
 		}
-		of := owner{l.namespace, l.Endpoint.EndsWith}
+		of := owner{l.owner.Namespace, l.Endpoint.EndsWith}
 		if _, known := members[of]; !known && c.Owner != nil {
-			members[of], errs[of] = c.Owner(ctx, l.namespace, of.Reference)
+			members[of], errs[of] = c.Owner(ctx, l.owner.Namespace, of.Reference)
 		}
 		if errs[of] != nil {
-			l.err = fmt.Errorf("read %s %s/%s: %w", of.Kind, l.namespace, of.Name, errs[of])
+			l.err = fmt.Errorf("read %s %s/%s: %w", of.Kind, l.owner.Namespace, of.Name, errs[of])
 		}
-		l.OwnerWants = members[of].Wants(l.name)
+		l.OwnerWants = members[of].Wants(l.owner.Name)
 	}
 }
 

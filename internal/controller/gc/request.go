@@ -43,11 +43,11 @@ func (key followRequest) do(ctx context.Context, r *reconciler) (again bool, err
 	pin := lease.Pin{Addr: first.Addr, Identity: identity.OfEndpoint(&e.Record, first.Interface)}
 	f := r.cachedFacts(pin.Identity)
 	if pin.Holder().IsObject() {
-		machine, err := r.collector.Machine(ctx, e.Namespace, e.Name, false)
+		owner, err := r.collector.findOwner(ctx, pin.Holder(), false)
 		if err != nil {
 			return false, err
 		}
-		f.OwnerWants = machine.Wanted
+		f.OwnerWants = owner.Wanted
 	}
 	if f.Request = keep.NotedStage(e); f.Stage(e.Name) == f.Request || keep.Decide(pin, "", f) == keep.Retained {
 		return false, nil

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -48,10 +49,10 @@ func (c *readOnly) Endpoint(_ context.Context, _, name string) (lease.Endpoint, 
 }
 
 // objectsOfARound returns how many machines and pods the collector reads to judge all blocks of some machines that run.
-func objectsOfARound(t *testing.T, machines int) int {
+func objectsOfARound(t *testing.T, count int) int {
 	var pods metav1.PartialObjectMetadataList
 	c := &readOnly{blocks: map[string]lease.Block{}, endpoints: map[string]lease.Endpoint{}}
-	for i, addr := 0, netip.MustParseAddr("10.0.0.0"); i < machines; i, addr = i+1, addr.Next() {
+	for i, addr := 0, netip.MustParseAddr("10.0.0.0"); i < count; i, addr = i+1, addr.Next() {
 		name := fmt.Sprint("vm", i)
 		pods.Items = append(pods.Items, metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{
 			Name: "virt-launcher-" + name, UID: "pod", Labels: map[string]string{"kubevirt.io": "virt-launcher"},
@@ -81,7 +82,7 @@ func objectsOfARound(t *testing.T, machines int) int {
 			t.Error(err)
 		}
 	})
-	collector := gc.Collector{Cluster: c, Machine: gc.NewVirtualMachineLookup(client, true)}
+	collector := gc.Collector{Cluster: c, Kinds: []gc.OwnerKind{machines.OwnerKind(client, true, nil)}}
 	for name := range c.blocks {
 		if _, err := collector.RemoveUnneededPins(t.Context(), name, nil); err != nil {
 			t.Fatal(err)

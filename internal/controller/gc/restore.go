@@ -41,12 +41,12 @@ func (t restoreEndpoint) do(ctx context.Context, r *reconciler) (again bool, err
 	if !deleted.Record.Sticky {
 		return false, r.restoreRunningPodEndpoint(ctx, deleted.Record)
 	}
-	if !r.hasPins(deleted.Namespace, deleted.Name) || omitsPinnedAddress(r.Caches, &deleted.Record) {
+	if !r.hasPins(deleted.Namespace, deleted.Name) || OmitsPinnedAddress(r.Caches, &deleted.Record) {
 		return false, nil // The lessees write a missing endpoint from their journals.
 	}
 	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
 	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
-		if stays, err := isPodAlive(ctx, r.Cluster, &deleted.Record); err != nil || !stays {
+		if stays, err := IsPodAlive(ctx, r.Cluster, &deleted.Record); err != nil || !stays {
 			return false, err
 		}
 	}
@@ -103,9 +103,9 @@ func (c *Collector) createEndpointIfAbsent(ctx context.Context, deleted lease.En
 	return nil
 }
 
-// omitsPinnedAddress reports whether an earlier state of an endpoint lacks an address that is pinned to its identity. A
+// OmitsPinnedAddress reports whether an earlier state of an endpoint lacks an address that is pinned to its identity. A
 // watch that has expired skips states, and to write such a state again would give that address up.
-func omitsPinnedAddress(caches *reconcile.Caches, was *lease.Endpoint) bool {
+func OmitsPinnedAddress(caches *reconcile.Caches, was *lease.Endpoint) bool {
 	isOmitted := func(p lease.Pin) bool {
 		return p.Identity.Same(identity.OfEndpoint(was, p.Identity.Interface)) && !p.Releasing && !was.Has(p.Addr)
 	}
@@ -114,9 +114,9 @@ func omitsPinnedAddress(caches *reconcile.Caches, was *lease.Endpoint) bool {
 	})
 }
 
-// isPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod
+// IsPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod
 // would write the endpoint again.
-func isPodAlive(ctx context.Context, c *cluster.Client, e *lease.Endpoint) (bool, error) {
+func IsPodAlive(ctx context.Context, c *cluster.Client, e *lease.Endpoint) (bool, error) {
 	pod, err := c.Kube().Pods(e.Namespace).Get(ctx, e.Pod, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil

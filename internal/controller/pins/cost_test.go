@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/feature/backups"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/ipamclaims"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -131,11 +132,11 @@ func (y *tally) ipamClaims(caches *reconcile.Caches) {
 }
 
 // awaitedAddress counts the requests for an endpoint from an export.
-func (y *tally) awaitedAddress(p *awaitedAddressPinner) {
+func (y *tally) awaitedAddress(p *backups.AwaitedPinner) {
 	addr := y.addr(10, 16)
 	name := y.name(addr)
 	reconcileAll := func(lookup, want string) {
-		_, err := p.reconcile(y.Context(), struct{}{})
+		_, err := p.Reconcile(y.Context(), struct{}{})
 		y.must(err)
 		y.count(lookup)
 		y.wantPin(addr, want)
@@ -148,7 +149,7 @@ func (y *tally) awaitedAddress(p *awaitedAddressPinner) {
 	_, err := y.fleet.Kinds().Endpoints("default").Create(y.Context(), e, metav1.CreateOptions{})
 	y.must(err)
 	y.await("the endpoint", func() bool { _, ok := p.Endpoints.Get("default/" + name); return ok })
-	p.awaiting["default/"+name] = true
+	p.Track("default/"+name, true)
 	reconcileAll("an awaited address gets its pin", name)
 	y.await("the pin", func() bool { _, ok := p.Blocks.Get(lease.Name(lease.BlockOf(addr))); return ok })
 	reconcileAll("an awaited address has its pin", name)
@@ -220,7 +221,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	wg.Go(func() { h.IPAMClaims.RunWithContext(t.Context()) })
 	wg.Go(func() { caches.Pools.RunWithContext(t.Context()) })
 	wg.Go(func() { caches.Blocks.RunWithContext(t.Context()) })
-	awaited := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: survey.New(c, identity.AddressKeepingRules{}), awaiting: map[string]bool{}}
+	awaited := backups.NewAwaitedPinner(reconcile.Term{Caches: caches, Cluster: c, Surveyor: survey.New(c, identity.AddressKeepingRules{})})
 	wg.Go(func() { awaited.Endpoints.RunWithContext(t.Context()) })
 
 	measure := func(round byte, size int) (*tally, apitest.Cost) {

@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -79,23 +78,6 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
 		if withheld := r.countUnreleasedAddresses(addrs).String(); withheld != "" {
 			c.Message += v2beta1.ScarceBecause + withheld
-		}
-	}
-	setCondition(pool, metav1.ConditionFalse, c)
-}
-
-// setPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
-// of such a pool that its number label selects. The condition is true if two nodes have the same number.
-// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
-// part.
-func setPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
-	c := metav1.Condition{
-		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
-		Reason: "NumbersDiffer", Message: "each node has a part of its own",
-	}
-	if parsed, ok := pernode.Parse(pool); ok {
-		if shared := parsed.SharedNumbers(nodes); len(shared) > 0 {
-			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", pernode.DescribeSharedNumbers(shared)
 		}
 	}
 	setCondition(pool, metav1.ConditionFalse, c)

@@ -113,9 +113,14 @@ type parsedPoolAddresses struct {
 type Settings struct {
 	// Rules are the settings that pools are validated against.
 	Rules admission.Rules
+	// Problems lists the conditions of optional features. A pool gets one when it first is true.
+	Problems []Problem
 	// Selection holds the settings that determine which pools a pod may use.
 	Selection why.AgentSettings
 }
+
+// Problem returns a condition of a pool, and whether it applies to that pool.
+type Problem func(*v2beta1.SpiderIPPool, *reconcile.Caches) (c metav1.Condition, applies bool)
 
 // Duty maintains the status of pools, and exports their usage as metrics.
 func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
@@ -279,8 +284,7 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 		pool, finalizerErr = r.addFinalizerIfUsed(ctx, pool)
 		err = errors.Join(err, finalizerErr)
 	}
-	pool, renumberErr := r.removeFinishedRenumberRequests(ctx, pool)
-	return false, errors.Join(err, renumberErr, r.updateStatus(ctx, pool))
+	return false, errors.Join(err, r.updateStatus(ctx, pool))
 }
 
 // updateStatus computes a pool's status, and writes it if it has changed.
@@ -358,8 +362,10 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	r.setSurveyedCondition(pool)
 	r.setScarceCondition(pool, addrs, invalid)
 	r.setCountsAndExhaustedCondition(pool, addrs, users, invalid)
-	if pool.Spec.PerNode != nil {
-		setPartsSharedCondition(pool, r.Nodes.All())
+	for _, problemOf := range r.settings.Problems {
+		if c, applies := problemOf(pool, r.Caches); applies {
+			setCondition(pool, metav1.ConditionFalse, c)
+		}
 	}
 	r.setConflictingCondition(pool, invalid)
 	r.setReachableCondition(pool, addrs, invalid)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -76,4 +77,21 @@ func sharedPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 		}
 	}
 	return events
+}
+
+// SharedParts returns the PartsShared condition of a pool with spec.perNode. Each node uses the part
+// of such a pool that its number label selects. The condition is true if two nodes have the same number.
+// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
+// part.
+func SharedParts(pool *v2beta1.SpiderIPPool, caches *reconcile.Caches) (c metav1.Condition, applies bool) {
+	c = metav1.Condition{
+		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
+		Reason: "NumbersDiffer", Message: "each node has a part of its own",
+	}
+	if parsed, ok := pernode.Parse(pool); ok {
+		if shared := parsed.SharedNumbers(caches.Nodes.All()); len(shared) > 0 {
+			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", pernode.DescribeSharedNumbers(shared)
+		}
+	}
+	return c, pool.Spec.PerNode != nil
 }

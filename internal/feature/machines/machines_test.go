@@ -1,4 +1,4 @@
-package gc
+package machines
 
 import (
 	"net/http"
@@ -49,7 +49,7 @@ func TestMachineOfAKindThatIsNotServedIsUnknown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := NewVirtualMachineLookup(kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm", true)
+		m, err := OwnerKind(kube.Discovery().RESTClient(), true, nil).Find(t.Context(), "default", "vm", true)
 		if known := err == nil; known != test.known || m.Wanted {
 			t.Errorf("%s: %+v, %v, want it known: %t", test.claim, m, err, test.known)
 		}

@@ -1,4 +1,4 @@
-package pins
+package backups
 
 import (
 	"context"
@@ -71,9 +71,9 @@ func isLeftToAgent(ctx context.Context, c *cluster.Client, b *lease.Block, want 
 	return cluster.IgnoreNotFound(err) != nil || at.Node == lessee.Name
 }
 
-// awaitedAddressPinner watches the endpoints that await their first pods. The survey pins their addresses in new
+// AwaitedPinner watches the endpoints that await their first pods. The survey pins their addresses in new
 // pools, and the pinner does so in pools that are in use.
-type awaitedAddressPinner struct {
+type AwaitedPinner struct {
 	*reconcile.Caches
 	cluster  *cluster.Client
 	surveyor *survey.Surveyor
@@ -85,16 +85,27 @@ type awaitedAddressPinner struct {
 	warnings map[survey.Request]string
 }
 
+// NewAwaitedPinner returns a pinner that tracks no endpoint yet.
+func NewAwaitedPinner(t reconcile.Term) *AwaitedPinner {
+	return &AwaitedPinner{Caches: t.Caches, cluster: t.Cluster, surveyor: t.Surveyor, awaiting: map[string]bool{}}
+}
+
+// Track notes whether the endpoint with this namespace/name awaits its first pod.
+func (p *AwaitedPinner) Track(key string, awaits bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if delete(p.awaiting, key); awaits {
+		p.awaiting[key] = true
+	}
+}
+
 // PinAwaitedAddresses is the duty that pins the addresses of endpoints from an export or a backup. It makes no request
 // while all these addresses are pinned or refused.
 func PinAwaitedAddresses(ctx context.Context, t reconcile.Term) reconcile.Duty {
-	p := &awaitedAddressPinner{Caches: t.Caches, cluster: t.Cluster, surveyor: t.Surveyor, awaiting: map[string]bool{}}
+	p := NewAwaitedPinner(t)
 	queue := reconcile.NewQueue[struct{}](ctx, "awaited")
 	track := func(e *holder.Endpoint, awaits bool) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if delete(p.awaiting, e.Namespace+"/"+e.Name); awaits {
-			p.awaiting[e.Namespace+"/"+e.Name] = true
+		if p.Track(e.Namespace+"/"+e.Name, awaits); awaits {
 			queue.Forget(struct{}{}) // The backoff starts again.
 			queue.AddAfter(struct{}{}, reconcile.InitialRetryDelay)
 		}
@@ -110,13 +121,13 @@ func PinAwaitedAddresses(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		Begin: func() error {
 			return errors.Join(t.Endpoints.On(endpointChanged, func(was *holder.Endpoint) { track(was, false) }), t.Blocks.On(blockChanged, nil))
 		},
-		Work: queue.Workers(1, t.Log, p.reconcile),
+		Work: queue.Workers(1, t.Log, p.Reconcile),
 	}
 }
 
-// reconcile handles all awaiting endpoints at once, because they share pools and blocks. again is set until the
+// Reconcile handles all awaiting endpoints at once, because they share pools and blocks. again is set until the
 // cache shows all their pins.
-func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again bool, err error) {
+func (p *AwaitedPinner) Reconcile(ctx context.Context, _ struct{}) (again bool, err error) {
 	var free []survey.Request
 	refused, users := map[survey.Request]error{}, map[string]map[netip.Addr]lease.Holder{}
 	for _, e := range p.awaitingEndpoints() {
@@ -142,7 +153,7 @@ func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again
 	return again, errors.Join(err, p.recordRefusals(ctx, refused))
 }
 
-func (p *awaitedAddressPinner) awaitingEndpoints() (all []*holder.Endpoint) {
+func (p *AwaitedPinner) awaitingEndpoints() (all []*holder.Endpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(p.awaiting)) {
@@ -155,7 +166,7 @@ func (p *awaitedAddressPinner) awaitingEndpoints() (all []*holder.Endpoint) {
 
 // findCachedHolder returns who has an awaited address according to the caches, or the zero value. usersByPool
 // remembers the addresses in the endpoints of each pool between calls.
-func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want survey.Request, usersByPool map[string]map[netip.Addr]lease.Holder) lease.Holder {
+func (p *AwaitedPinner) findCachedHolder(e *holder.Endpoint, want survey.Request, usersByPool map[string]map[netip.Addr]lease.Holder) lease.Holder {
 	b, ok := p.Blocks.Get(lease.Name(lease.BlockOf(want.Addr)))
 	if !ok {
 		return lease.Holder{}
@@ -184,7 +195,7 @@ func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want survey.
 
 // recordRefusals ends the refused requests, each with an event on its endpoint. A request that only lacks its pool
 // goes on waiting, with one event for each reason.
-func (p *awaitedAddressPinner) recordRefusals(ctx context.Context, refused map[survey.Request]error) (err error) {
+func (p *AwaitedPinner) recordRefusals(ctx context.Context, refused map[survey.Request]error) (err error) {
 	warned := map[survey.Request]string{}
 	for _, e := range p.awaitingEndpoints() {
 		var ended []survey.Request
@@ -217,7 +228,7 @@ func (p *awaitedAddressPinner) recordRefusals(ctx context.Context, refused map[s
 }
 
 // hintAtSubnet returns a further sentence about an address that waits in a subnet for its application, or "".
-func (p *awaitedAddressPinner) hintAtSubnet(addr netip.Addr) string {
+func (p *AwaitedPinner) hintAtSubnet(addr netip.Addr) string {
 	for _, subnet := range p.Subnets.All() {
 		if subnet.Spec.AsPool().Has(addr) && len(holder.PoolsContaining(p.Pools.All(), addr)) == 0 {
 			return ". SpiderSubnet " + subnet.Name + " sets it aside for the pool of the pod's application, if its limits allow that"
@@ -226,7 +237,7 @@ func (p *awaitedAddressPinner) hintAtSubnet(addr netip.Addr) string {
 	return ""
 }
 
-func (p *awaitedAddressPinner) warn(e *holder.Endpoint, r survey.Request, reason string) {
+func (p *AwaitedPinner) warn(e *holder.Endpoint, r survey.Request, reason string) {
 	about := &corev1.ObjectReference{APIVersion: "spiderpool.spidernet.io/v2beta1", Kind: "SpiderEndpoint", Namespace: e.Namespace, Name: e.Name, UID: e.UID}
 	p.Events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored", "%s is not kept for %s of %s: %s", r.Addr, r.Holder.Interface, e.Name, reason)
 }

@@ -1,15 +1,15 @@
-package gc
+package backups
 
 import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
 	"sync"
 	"testing"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -19,9 +19,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// checkCostOfBackups checks the number of requests for spec.backup and for an erased status, among all endpoints of the
-// fleet. It ends with the CRD of an earlier release, so it has to be the last user of the API server.
-func checkCostOfBackups(t *testing.T, config *rest.Config, fleet *apitest.Fleet, metered *cluster.Client, meter *apitest.Meter) {
+// TestLookupsCostTheSameInALargeNamespace counts the requests for spec.backup and for an erased status.
+func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
+	if os.Getenv("LONG") == "" {
+		t.Skip("it creates 2,560 virtual machines: make counts runs it, with LONG=yes")
+	}
+	config := cluster.NewRESTConfig(apitest.Start(t), "holdfast-test")
+	fleet := apitest.NewFleet(t, config)
+	fleet.Grow(t, apitest.Many)
+	var meter apitest.Meter
+	wrapped := cluster.NewRESTConfig(config, "metered")
+	wrapped.Wrap(meter.Wrap)
+	metered := apitest.Must[*cluster.Client](t)(cluster.New(wrapped, nil))
 	ctx, endpoints := t.Context(), fleet.Kinds().Endpoints(metav1.NamespaceDefault)
 	caches := reconcile.NewCaches(ctx, fleet.Client, 0)
 	var wg sync.WaitGroup

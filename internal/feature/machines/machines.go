@@ -1,4 +1,6 @@
-package gc
+// Package machines tells the collector whether a virtual machine of KubeVirt still needs its addresses. Beside it,
+// onnode is the agent's part, ipamclaims pins what IPAMClaims list, and kubevirt decodes a machine.
+package machines
 
 import (
 	"context"
@@ -11,47 +13,16 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// VirtualMachineStatus is the state of a virtual machine, as quorum reads have found it.
-type VirtualMachineStatus struct {
-	// Pods lists the UIDs of the machine's launcher pods in any phase, including finished pods. Two pods run
-	// during a migration.
-	Pods []string
-	// Current is the machine's only pod, or else its only unfinished pod: KubeVirt does not delete the pods
-	// of past migrations. It is the zero value if there is no such pod.
-	Current lease.Reference
-	// Wanted is set while the VirtualMachineInstance, or the VirtualMachine that would recreate it, exists
-	// and is not being deleted.
-	Wanted bool
-}
-
-// NewVirtualMachineLookup returns a function that looks up virtual machines for a [Collector]. The client may
-// belong to any API group. The function fetches only the metadata of KubeVirt's objects. keepAddresses is set
-// if virtual machines keep their addresses between pods. Otherwise the function reads only their pods.
-func NewVirtualMachineLookup(client rest.Interface, keepAddresses bool) func(ctx context.Context, namespace, name string, withPods bool) (VirtualMachineStatus, error) {
-	return virtualMachineFinder{client, keepAddresses}.findVirtualMachine
-}
-
-// pinToIPAMClaims replaces each removed pin of a virtual machine with a pin of the IPAMClaim that still lists
-// the address, if there is one. Both changes are written in one update, so no other pod can get the address
-// in between.
-func (c *Collector) pinToIPAMClaims(ctx context.Context, b *lease.Block, removed []lease.Pin) error {
-	for _, p := range removed {
-		if p.Holder().Kind != lease.HolderMachine || c.IPAMClaims == nil {
-			continue
-		}
-		holder, ok, err := c.IPAMClaims(ctx, p.Identity.Namespace, p.Addr)
-		if err != nil {
-			return err
-		}
-		if ok {
-			b.Hold(p.Addr, holder.Identity())
-		}
-	}
-	return nil
+// OwnerKind lets the collector look up virtual machines. The client may belong to any API group, and fetches only the
+// metadata of KubeVirt's objects. keepAddresses is set if virtual machines keep their addresses between pods. Otherwise
+// only their pods are read. heir is [gc.OwnerKind.Heir].
+func OwnerKind(client rest.Interface, keepAddresses bool, heir gc.FindHeir) gc.OwnerKind {
+	return gc.OwnerKind{Name: identity.KindMachine, Find: virtualMachineFinder{client, keepAddresses}.findVirtualMachine, Heir: heir}
 }
 
 type virtualMachineFinder struct {
@@ -60,8 +31,8 @@ type virtualMachineFinder struct {
 }
 
 // findVirtualMachine looks up a virtual machine. It lists the pods before it reads KubeVirt's objects, so that a
-// restart between the reads cannot cost the machine its address. See [Collector.lookUpPinOwners].
-func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace, name string, withPods bool) (found VirtualMachineStatus, err error) {
+// restart between the reads cannot cost the machine its address.
+func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace, name string, withPods bool) (found gc.Owner, err error) {
 	var pods []lease.Reference
 	if withPods {
 		pods, err = m.listLauncherPods(ctx, namespace, name, "")
@@ -73,7 +44,7 @@ func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace,
 		pods, err = m.listLauncherPods(ctx, namespace, name, "status.phase!=Succeeded,status.phase!=Failed")
 	}
 	if err != nil {
-		return VirtualMachineStatus{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
+		return gc.Owner{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
 	}
 	if len(pods) == 1 {
 		found.Current = pods[0]
@@ -83,7 +54,7 @@ func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace,
 	}
 	for _, kind := range []string{"virtualmachineinstances", "virtualmachines"} {
 		if found.Wanted, err = m.isKubeVirtObjectAlive(ctx, kind, namespace, name); err != nil {
-			return VirtualMachineStatus{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
+			return gc.Owner{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
 		}
 		if found.Wanted {
 			break

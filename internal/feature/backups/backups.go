@@ -1,4 +1,7 @@
-package gc
+// Package backups has the controller's duties for exports and backups. It copies each endpoint's addresses to where a
+// backup finds them, writes a status again that an applied export has erased, and pins the addresses that endpoints
+// request for their first pods (awaited.go). Package onnode gives these addresses to the pods.
+package backups
 
 import (
 	"context"
@@ -10,6 +13,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -28,7 +32,7 @@ func RestoreErasedStatuses(ctx context.Context, t reconcile.Term) reconcile.Duty
 	}
 	return reconcile.Duty{
 		Begin: func() error { return t.Endpoints.On(changed, nil) },
-		Work: queue.Workers(queueWorkerCount, t.Log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
+		Work: queue.Workers(4, t.Log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
 			return false, restoreErasedStatus(ctx, t.Cluster, t.Caches, was)
 		}),
 	}
@@ -37,8 +41,8 @@ func RestoreErasedStatuses(ctx context.Context, t reconcile.Term) reconcile.Duty
 // restoreErasedStatus gives an endpoint the status of its previous state, unless it has a status again. If that state is
 // incomplete, it leaves the endpoint of an existing pod to the pod's agent.
 func restoreErasedStatus(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, was *holder.Endpoint) error {
-	if omitsPinnedAddress(caches, &was.Record) {
-		if exists, err := isPodAlive(ctx, c, &was.Record); err != nil || exists {
+	if gc.OmitsPinnedAddress(caches, &was.Record) {
+		if exists, err := gc.IsPodAlive(ctx, c, &was.Record); err != nil || exists {
 			return err
 		}
 	}
@@ -62,6 +66,9 @@ func restoreErasedStatus(ctx context.Context, c *cluster.Client, caches *reconci
 	return err
 }
 
+// copyDelay is how long changes of endpoints are gathered.
+const copyDelay = 3 * time.Second
+
 // oldCRDRetryDelay is how often the controller checks whether the CRD of SpiderEndpoints has got spec.backup.
 const oldCRDRetryDelay = 10 * time.Minute
 
@@ -73,7 +80,7 @@ func CopyAddressesForBackups(ctx context.Context, t reconcile.Term) reconcile.Du
 	changed := func(was, is *holder.Endpoint) {
 		resynced := was != nil && was.ResourceVersion == is.ResourceVersion
 		if is.MissingBackup != nil && !resynced {
-			queue.AddAfter(struct{}{}, unneededAddressCheckDelay)
+			queue.AddAfter(struct{}{}, copyDelay)
 		}
 	}
 	return reconcile.Duty{
