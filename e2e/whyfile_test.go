@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cmd/kubectl-holdfast/ internal/diagnose/why/
+//scenario:covers cmd/kubectl-holdfast/ internal/ipam/forecast/
 
 package e2e
 

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
@@ -48,7 +48,7 @@ type Config struct {
 	CiliumConfigMap        string
 	Survey                 time.Duration
 	Rules                  admission.Rules
-	Selection              why.AgentSettings
+	Selection              forecast.Settings
 	PluginNamespaces       string
 	Webhook                bool
 	Metrics                *metrics.Cluster

@@ -1,7 +1,6 @@
 // Package diagnose is the layer that explains a cluster to people. Nothing in it gives, keeps or releases an address. It
 // may import the layers from base to network.
 //
-//	why       says which address a pod would get, and why not from other pools
 //	audit     compares all records of the addresses
 //	refusal   shortens the error of a CNI plugin to cause and cure
 //	nodeinfo  describes a node's links, routes and CNI files

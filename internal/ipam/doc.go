@@ -3,6 +3,7 @@
 //
 //	selection   which pools and addresses may a pod have?
 //	spelling    which addresses does a text mean, as people type it?
+//	forecast    what will a pod get, and what is wrong with it or its workload?
 //	ipamkeys    which addresses do the keys of a former IPAM allow?
 //	holder      who has an address, by pins, endpoints and pods?
 //	keep        is a pinned address still kept?

@@ -18,8 +18,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
@@ -149,9 +150,15 @@ func (c *Controller) admissionRules() admission.Rules {
 
 // poolSettings returns the cluster settings that the status of pools depends on.
 func (c *Controller) poolSettings() poolstatus.Settings {
+	facts := c.facts()
+	return poolstatus.Settings{Rules: c.admissionRules(), Selection: facts.Settings, Sources: facts.Sources}
+}
+
+// facts returns those facts of a forecast that are the same for all pods.
+func (c *Controller) facts() forecast.Facts {
 	conf := &c.config
-	return poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
-		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork,
+	return forecast.Facts{Keeping: conf.Identities(), Sources: feature.PoolSources(), Settings: forecast.Settings{
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork, RoutedNetwork: conf.RoutedNetwork, PoolChange: conf.StatefulSetPoolChange,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
 	}}
 }

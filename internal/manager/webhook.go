@@ -15,9 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy"
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 )
 
@@ -104,12 +102,7 @@ func checkCertificateExpiry(notAfter, now time.Time) error {
 
 // newAffinityReader returns the reader with which the webhook computes the node affinity of new pods.
 func (c *Controller) newAffinityReader() *admission.AffinityReader {
-	conf := &c.config
-	settings := affinity.Settings{Keeping: conf.Identities(), AgentSettings: why.AgentSettings{
-		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, PoolChange: conf.StatefulSetPoolChange, RoutedNetwork: conf.RoutedNetwork,
-		ClusterNetwork: conf.ClusterNetwork, SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
-	}}
-	return admission.NewAffinityReader(c.Cluster, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+	return admission.NewAffinityReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
 		rendered, err := multus.Render(smc)
 		return rendered.Config, err
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -127,17 +127,25 @@ func (a *Agent) poolSelectionInput(pod *selection.Pod, q *cni.AddRequest) (selec
 	if node == nil || string(node.UID) != a.node.UID {
 		return selection.Input{}, a.heartbeat.nodeReplacedError()
 	}
-	return selection.Input{
-		Pod: pod.Object, Decoded: pod, Namespace: namespace, Node: node, Interface: q.Interface,
-		Pools: a.pools, Sources: a.optional.PoolSources,
-		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
-		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
-		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace, NoAutomaticPools: !a.config.Subnets.MakesPools(),
-		Master: masterInterfaceOf(q), Addresses: q.Chosen,
-		Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Plugin: q.Plugin, Ranges: q.Ranges}, Reservation: a.pools.findReservation,
-		RoutedNetwork: a.config.RoutedNetwork, NodeAddresses: a.nodeAddresses,
-		SwitchesPools: a.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress,
-	}, nil
+	facts := a.facts()
+	facts.Namespace = namespace
+	in := facts.Gather(pod, node, &forecast.Attachment{
+		Name: q.Interface, Addresses: q.Chosen,
+		Network: forecast.Network{
+			IPv4: q.DefaultIPv4Pools, IPv6: q.DefaultIPv6Pools, Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Plugin: q.Plugin, Ranges: q.Ranges},
+		},
+	})
+	in.Master, in.NodeAddresses = masterInterfaceOf(q), a.nodeAddresses // Only the node itself knows these.
+	return in, nil
+}
+
+// facts returns those facts of a forecast that are the same for all pods.
+func (a *Agent) facts() forecast.Facts {
+	c := &a.config
+	return forecast.Facts{Pools: a.pools, Sources: a.optional.PoolSources, Reservation: a.pools.findReservation, Settings: forecast.Settings{
+		EnableIPv4: c.EnableIPv4, EnableIPv6: c.EnableIPv6, ClusterNetwork: c.ClusterNetwork, RoutedNetwork: c.RoutedNetwork,
+		InstallNamespace: a.options.Namespace, NoAutomaticPools: !c.Subnets.MakesPools(), PoolChange: c.StatefulSetPoolChange,
+	}}
 }
 
 // checkPodMayUseNetwork returns an error if the interface is on a network that the pod's namespace may not use.

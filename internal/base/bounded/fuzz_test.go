@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -42,7 +42,7 @@ func FuzzRetention(f *testing.F) {
 
 // FuzzPod puts the text into the annotation that its first digit selects. The pod's slim form must get the same answer.
 func FuzzPod(f *testing.F) {
-	pools := why.PoolsByName{"a": {ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v2beta1.IPPoolSpec{
+	pools := forecast.PoolsByName{"a": {ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v2beta1.IPPoolSpec{
 		Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1"}, Default: true, NodeName: []string{"worker"},
 	}}}
 	boundedtest.Fuzz(f, func(t *testing.T, text string) {
@@ -57,7 +57,7 @@ func FuzzPod(f *testing.F) {
 			}
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: text}}}
 			in := selection.Input{Pod: pod, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}, Interface: "eth0", Pools: pools, EnableIPv4: true}
-			(&affinity.Inputs{Pools: pools}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
+			(&affinity.Inputs{Facts: forecast.Facts{Pools: pools}}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
 			selection.UnknownKeyWarnings(pod.Annotations)
 			whole := fmt.Sprint(selection.Select(in))
 			bounded.SlimPod(pod)
@@ -83,8 +83,7 @@ func FuzzNetworkStatus(f *testing.F) {
 
 func FuzzNetworkConfiguration(f *testing.F) {
 	boundedtest.Fuzz(f, func(_ *testing.T, text string) {
-		affinity.ParseNetwork("shop/lan", text)
-		_, _ = why.ParseNetwork("shop/lan", text)
+		_, _ = forecast.ParseNetwork("shop/lan", text)
 		for _, spec := range []v2beta1.MultusConfigSpec{
 			{CustomCNI: text},
 			{CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens1"}}, ChainCNIJSONData: []string{text}},

@@ -32,8 +32,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -61,7 +62,7 @@ func startAffinityServer(t *testing.T) *affinityServer {
 	own := apitest.As(t, config, apitest.ControllerAccount)
 	own.Wrap(s.observeReads)
 	client := apitest.Must[*cluster.Client](t)(cluster.New(own, nil))
-	settings := affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil)}
+	settings := forecast.Facts{Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil), Sources: feature.PoolSources()}
 	reader := admission.NewAffinityReader(client, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
 		if s.panics.Load() {
 			panic("a bug")

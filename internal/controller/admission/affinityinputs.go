@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -28,13 +29,14 @@ import (
 // AffinityReader reads the objects that decide a new pod's node affinity. It caches all pools, and the
 // namespaces, networks and Nodes that pods have used recently. The caller must call [AffinityReader.Run].
 type AffinityReader struct {
-	client   *cluster.Client
-	settings affinity.Settings
+	client *cluster.Client
+	// facts has what is the same for all pods.
+	facts forecast.Facts
 	// renderNetwork returns the CNI configuration that the controller renders from a SpiderMultusConfig.
 	renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)
 	pools         watch.Informer[*v2beta1.SpiderIPPool]
 	namespaces    watchedObjects[metav1.PartialObjectMetadata]
-	networks      watchedObjects[affinity.Network]
+	networks      watchedObjects[forecast.Network]
 	nodes         watchedObjects[corev1.Node]
 	// watches passes the caches' background work to Run, which starts and ends it.
 	watches chan func(context.Context)
@@ -53,8 +55,8 @@ func indexPoolsThat(match func(*v2beta1.SpiderIPPool) bool) func(*v2beta1.Spider
 }
 
 // NewAffinityReader returns a reader that has read nothing yet.
-func NewAffinityReader(client *cluster.Client, settings affinity.Settings, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
-	r := &AffinityReader{client: client, settings: settings, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
+func NewAffinityReader(client *cluster.Client, facts forecast.Facts, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
+	r := &AffinityReader{client: client, facts: facts, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
 		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
 	}, Indexers: cache.TypedIndexers[*v2beta1.SpiderIPPool]{
@@ -95,7 +97,8 @@ func (r *AffinityReader) ReadInputs(ctx context.Context, pod *corev1.Pod, cached
 	if !watch.WaitForCacheSync(ctx, r.pools) {
 		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
-	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}, Expired: ctx.Done()}
+	in := &affinity.Inputs{Facts: r.facts, Expired: ctx.Done()}
+	in.Pools, in.Networks = cachedPools{r.pools, ctx.Done()}, map[string]forecast.Network{}
 	if mayBeLimited := affinity.HasAdded(pod) || len(r.pools.GetIndexer().ListIndexFuncValues(indexOfLimitedPools)) > 0; !mayBeLimited || !affinity.Applies(pod) {
 		return in, nil
 	}
@@ -103,12 +106,12 @@ func (r *AffinityReader) ReadInputs(ctx context.Context, pod *corev1.Pod, cached
 	if in.Namespace, err = r.namespaces.get(ctx, objectKey{name: pod.Namespace}, r.watches); err != nil {
 		return nil, fmt.Errorf("read namespace %s: %w", pod.Namespace, err)
 	}
-	for _, name := range affinity.NetworkNames(pod, r.settings.ClusterNetwork) {
+	for _, name := range affinity.NetworkNames(pod, r.facts.Settings.ClusterNetwork) {
 		if in.Networks[name], err = r.findNetwork(ctx, name); err != nil {
 			return nil, fmt.Errorf("read network %s: %w", name, err)
 		}
 	}
-	if err := r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.settings.Keeping), in); err != nil {
+	if err := r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.facts.Keeping), in); err != nil {
 		return nil, err
 	}
 	in.LesseeOf = func(addr netip.Addr) string { return cluster.LesseeName(ctx, r.client, addr) }
@@ -172,7 +175,7 @@ func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.P
 // readGeneratedIPAMClaims adds the IPAMClaims that KubeVirt's ipam-extensions have created for the pod's machine. Their
 // webhook runs after Holdfast's, so a new pod does not refer to them yet.
 func (r *AffinityReader) readGeneratedIPAMClaims(ctx context.Context, pod *selection.Pod, in *affinity.Inputs) error {
-	allowed := slices.ContainsFunc(slices.Collect(maps.Values(in.Networks)), func(n affinity.Network) bool { return n.AllowsPersistentIPs })
+	allowed := slices.ContainsFunc(slices.Collect(maps.Values(in.Networks)), func(n forecast.Network) bool { return n.AllowsPersistentIPs })
 	if !allowed || pod.Machine == "" || len(validation.IsValidLabelValue(pod.Machine)) > 0 {
 		return nil
 	}
@@ -193,32 +196,31 @@ func isObjectName(name string) bool { return len(validation.IsDNS1123Subdomain(n
 
 // findNetwork returns the network namespace/name, which may be missing. A network that is
 // applied together with its pods may not be rendered yet, so its SpiderMultusConfig counts too.
-func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (affinity.Network, error) {
+func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (forecast.Network, error) {
 	namespace, name, _ := strings.Cut(fullName, "/")
 	if !isObjectName(namespace) || !isObjectName(name) {
-		return affinity.Network{}, nil
+		return forecast.Network{}, nil
 	}
 	network, err := r.networks.get(ctx, objectKey{namespace, name}, r.watches)
 	if err != nil {
-		return affinity.Network{}, err
+		return forecast.Network{}, err
 	}
 	if network != nil {
 		return *network, nil
 	}
 	smc, err := r.client.Kinds().MultusConfigs(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return affinity.Network{}, err
+		return forecast.Network{}, err
 	}
 	if err != nil || smc.DefinitionName() != name {
-		var missing affinity.Network
-		missing.Missing = true
-		return missing, nil
+		return forecast.Network{Name: fullName, Missing: true}, nil
 	}
 	config, _ := r.renderNetwork(smc) // The configuration of an invalid network is empty, and counts as unknown.
-	return affinity.ParseNetwork(fullName, config), nil
+	parsed, _ := forecast.ParseNetwork(fullName, config)
+	return parsed, nil
 }
 
-func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o metav1.ListOptions) (*affinity.Network, string, error) {
+func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o metav1.ListOptions) (*forecast.Network, string, error) {
 	list, err := r.client.Kube().Networks(namespace).List(ctx, o)
 	if apierrors.IsNotFound(err) { // Multus is not installed.
 		return nil, "", nil
@@ -229,7 +231,8 @@ func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o me
 	if len(list.Items[0].Spec.Config) > bounded.CachedBytes {
 		list.ResourceVersion = ""
 	}
-	return new(affinity.ParseNetwork(namespace+"/"+list.Items[0].Name, list.Items[0].Spec.Config)), list.ResourceVersion, nil
+	parsed, _ := forecast.ParseNetwork(namespace+"/"+list.Items[0].Name, list.Items[0].Spec.Config) // The result says what is invalid.
+	return &parsed, list.ResourceVersion, nil
 }
 
 func (r *AffinityReader) readNamespace(ctx context.Context, _ string, o metav1.ListOptions) (*metav1.PartialObjectMetadata, string, error) {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -130,8 +130,8 @@ func (h *Handler) validateDefinition(ctx context.Context, is, _ *nadv1.NetworkAt
 
 // configPoolWarnings warns about the missing pools of the CNI configuration in a field.
 func (h *Handler) configPoolWarnings(ctx context.Context, field, config string) []string {
-	network, err := why.ParseNetwork("", config)
-	if err != nil || network.IPAM != "spiderpool" {
+	network, err := forecast.ParseNetwork("", config)
+	if err != nil || network.IPAM != forecast.OwnIPAM {
 		return nil
 	}
 	return h.missingPoolWarnings(ctx, "default_ipv%d_ippool in "+field, network.IPv4, network.IPv6)
@@ -142,9 +142,9 @@ func (h *Handler) configPoolWarnings(ctx context.Context, field, config string) 
 func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, ipv6 []string) (warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
-	allPools := sync.OnceValues(func() (why.PoolsByName, error) {
+	allPools := sync.OnceValues(func() (forecast.PoolsByName, error) {
 		listed, err := h.reader.listPools(ctx)
-		byName := why.PoolsByName{}
+		byName := forecast.PoolsByName{}
 		for i := range listed {
 			byName[listed[i].Name] = &listed[i]
 		}
@@ -181,16 +181,16 @@ func (h *Handler) namingNetworkWarnings(ctx context.Context, deleted *v2beta1.Sp
 	}
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
-	version, others := deleted.Spec.Family(), why.PoolsByName{}
+	version, others := deleted.Spec.Family(), forecast.PoolsByName{}
 	for i := range all {
 		others[all[i].Name] = &all[i]
 	}
 	delete(others, deleted.Name)
 	var naming []string
 	_, _ = bounded.List(ctx, h.config.Kube.Networks(metav1.NamespaceAll).List, metav1.ListOptions{}, func(n *nadv1.NetworkAttachmentDefinition) bool {
-		network, _ := why.ParseNetwork(n.Namespace+"/"+n.Name, n.Spec.Config) // An invalid network names no pool.
+		network, _ := forecast.ParseNetwork(n.Namespace+"/"+n.Name, n.Spec.Config) // An invalid network names no pool.
 		missing := selection.MissingPools(others, version, map[int64][]string{4: network.IPv4, 6: network.IPv6}[version])
-		if len(selection.MissingPools(why.PoolsByName{deleted.Name: deleted}, version, missing)) < len(missing) {
+		if len(selection.MissingPools(forecast.PoolsByName{deleted.Name: deleted}, version, missing)) < len(missing) {
 			naming = append(naming, network.Name)
 		}
 		return ctx.Err() == nil

@@ -5,10 +5,12 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -21,10 +23,10 @@ import (
 // waiting for an address. Most sandboxes are created within a second.
 const sandboxGracePeriod = 5 * time.Second
 
-// waitingPodCounter counts the pods that wait for an address of an exhausted pool. The embedded why.Cluster
-// determines which pools a pod may use.
+// waitingPodCounter counts the pods that wait for an address of an exhausted pool.
 type waitingPodCounter struct {
-	why.PoolChoiceInputs
+	forecast.Facts
+	namespaces map[string]*metav1.PartialObjectMetadata
 	// node returns a node by name.
 	node func(name string) (*corev1.Node, bool)
 	// exhausted is the set of the names of pools that have no address left.
@@ -34,7 +36,7 @@ type waitingPodCounter struct {
 	// block returns a cached IPBlock.
 	block func(name string) (*ipblock.Object, bool)
 	// network fetches a network by namespace/name.
-	network func(name string) why.NetworkIPAMSettings
+	network func(name string) forecast.Network
 
 	// waiting counts the waiting pods by pool name.
 	waiting map[string]int64
@@ -77,10 +79,8 @@ func (c *waitingPodCounter) count(stored *corev1.Pod) {
 
 // fetchNetworks fetches the Multus networks of a pod that are not known yet. It returns false if they are too many.
 func (c *waitingPodCounter) fetchNetworks(pod *selection.Pod, share *namespaceShare) bool {
-	interfaces, _ := pod.Interfaces() // A pod uses no network until its annotation is corrected.
-	for _, ifname := range interfaces {
-		name := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)
-		if _, known := c.Networks[name]; known || name == "" {
+	for _, name := range forecast.NetworkNames(pod, c.Settings.ClusterNetwork) {
+		if _, known := c.Networks[name]; known {
 			continue
 		}
 		if share.networkReads++; share.networkReads > bounded.NetworkReads {
@@ -93,19 +93,20 @@ func (c *waitingPodCounter) fetchNetworks(pod *selection.Pod, share *namespaceSh
 
 // awaitedPools returns the pools that a pod waits for. It skips the interfaces that it reaches after the deadline.
 func (c *waitingPodCounter) awaitedPools(pod *selection.Pod, deadline time.Time) sets.Set[string] {
-	c.Nodes = nil // Pool selection scans c.Nodes for each pod, so the list holds only the pod's node.
-	if node, ok := c.node(pod.Object.Spec.NodeName); ok {
-		c.Nodes = []corev1.Node{*node}
-	}
-	interfaces, err := c.PoolChoices(pod)
-	if err != nil {
-		return nil // The pod waits for its annotations to be corrected, not for a pool.
-	}
+	c.Namespace = c.namespaces[pod.Object.Namespace]
+	node, _ := c.node(pod.Object.Spec.NodeName)
+	interfaces, _ := pod.Interfaces() // With an error, the pod waits for its annotations to be corrected.
 	pools := sets.New[string]()
-	for i := range interfaces {
+	for _, ifname := range interfaces {
+		i := c.Foresee(pod, ifname, node)
 		for _, version := range []int64{4, 6} {
-			if i.Error == "" && !c.hasAddress(pod.Object, i.Name, version) {
-				pools.Insert(i.UsablePoolsIfAllExhausted(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
+			usable := i.Selected.Of(version)
+			hasAddressLeft := slices.ContainsFunc(usable, func(pool *v2beta1.SpiderIPPool) bool { return !c.exhausted[pool.Name] })
+			if i.Err != nil || hasAddressLeft || c.hasAddress(pod.Object, ifname, version) {
+				continue
+			}
+			for _, pool := range usable {
+				pools.Insert(pool.Name)
 			}
 		}
 		if time.Now().After(deadline) {

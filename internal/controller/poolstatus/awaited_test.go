@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/testing/boundedtest"
@@ -29,8 +29,8 @@ func podWith(annotations map[string]string) corev1.Pod {
 
 func clusterOf(t *testing.T) *waitingPodCounter {
 	t.Helper()
-	network := func(name, text string) why.NetworkIPAMSettings {
-		n, err := why.ParseNetwork(name, text)
+	network := func(name, text string) forecast.Network {
+		n, err := forecast.ParseNetwork(name, text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,9 +38,9 @@ func clusterOf(t *testing.T) *waitingPodCounter {
 	}
 	worker := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker", Labels: map[string]string{"rack": "a"}}}
 	c := &waitingPodCounter{
-		PoolChoiceInputs: why.PoolChoiceInputs{
-			Settings: why.DefaultAgentSettings(), Pools: why.PoolsByName{},
-			Networks: map[string]why.NetworkIPAMSettings{
+		Facts: forecast.Facts{
+			Settings: forecast.DefaultSettings(), Pools: forecast.PoolsByName{},
+			Networks: map[string]forecast.Network{
 				"shop/lan":   network("shop/lan", `{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["of-net"]}}]}`),
 				"shop/other": network("shop/other", `{"type":"macvlan","ipam":{"type":"static"}}`),
 				"shop/gone":  {Name: "shop/gone", Missing: true},
@@ -53,9 +53,9 @@ func clusterOf(t *testing.T) *waitingPodCounter {
 	for name, subnet := range map[string]string{
 		"full": "10.1.0.0/16", "also-full": "10.2.0.0/16", "left": "10.3.0.0/16", "default": "10.4.0.0/16", "of-net": "10.5.0.0/16", "six": "fd00::/64",
 	} {
-		c.Pools[name] = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, Default: name == "default"}}
+		c.Pools.(forecast.PoolsByName)[name] = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, Default: name == "default"}}
 	}
-	c.Pools["of-rack-a"] = &v2beta1.SpiderIPPool{
+	c.Pools.(forecast.PoolsByName)["of-rack-a"] = &v2beta1.SpiderIPPool{
 		ObjectMeta: metav1.ObjectMeta{Name: "of-rack-a"},
 		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", NodeAffinity: &metav1.LabelSelector{MatchLabels: worker.Labels}},
 	}
@@ -152,9 +152,9 @@ func TestNetworksOfAWaitingPodAreDecodedOnce(t *testing.T) {
 
 func TestNamespaceThatHasUsedUpItsShareHidesNoPodOfAnother(t *testing.T) {
 	c, reads := clusterOf(t), 0
-	c.network = func(name string) why.NetworkIPAMSettings {
+	c.network = func(name string) forecast.Network {
 		reads++
-		return why.NetworkIPAMSettings{Name: name, IPv4: []string{"of-net"}}
+		return forecast.Network{Name: name, IPv4: []string{"of-net"}}
 	}
 	var pods []corev1.Pod
 	for i := range 1000 {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -26,7 +26,7 @@ const indexByPool = "pool"
 
 // poolsNamedForLAN returns the pools that a network names, unless it is the routed network.
 func poolsNamedForLAN(stored *nadv1.NetworkAttachmentDefinition) []string {
-	n, _ := why.ParseNetwork(stored.Name, stored.Spec.Config) // An invalid network names no pool.
+	n, _ := forecast.ParseNetwork(stored.Name, stored.Spec.Config) // An invalid network names no pool.
 	pools := slices.Concat(n.IPv4, n.IPv6)
 	if n.Config.Plugin == selection.RoutedPlugin || len(pools) > bounded.PoolNames {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -56,7 +56,7 @@ func TestPoolLearnsItsKindOfLinkFromTheFirstEvidence(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &reconciler{Term: reconcile.Term{Caches: reconcile.NewCaches(t.Context(), client, 0)}, addressesByPool: map[string]parsedPoolAddresses{}}
-			r.settings.Selection = why.AgentSettings{RoutedNetwork: "holdfast", InstallNamespace: "kube-system"}
+			r.settings.Selection = forecast.Settings{RoutedNetwork: "holdfast", InstallNamespace: "kube-system"}
 			if c.noRoutedNetwork {
 				r.settings.Selection.RoutedNetwork = ""
 			}

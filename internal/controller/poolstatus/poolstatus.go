@@ -31,8 +31,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -116,7 +117,8 @@ type Settings struct {
 	// Problems lists the conditions of optional features. A pool gets one when it first is true.
 	Problems []Problem
 	// Selection holds the settings that determine which pools a pod may use.
-	Selection why.AgentSettings
+	Selection forecast.Settings
+	Sources   []selection.Source
 }
 
 // Problem returns a condition of a pool, and whether it applies to that pool.

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -18,7 +18,7 @@ import (
 // countWaitingPods returns how many pods wait for an address, by pool. It lists the pending pods only if some
 // pool has all its addresses leased or pinned. The API server serves that list from its watch cache.
 func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
-	pools, exhausted := why.PoolsByName{}, map[string]bool{}
+	pools, exhausted := forecast.PoolsByName{}, map[string]bool{}
 	for _, pool := range r.Pools.All() {
 		pools[pool.Name] = pool
 		if isScarceConditionTrue(pool) {
@@ -29,12 +29,12 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 		return nil, nil
 	}
 	c := &waitingPodCounter{
-		PoolChoiceInputs: why.PoolChoiceInputs{
-			Settings: r.settings.Selection, Pools: pools,
-			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{"": r.guessDefaultNetwork()},
+		Facts: forecast.Facts{
+			Settings: r.settings.Selection, Sources: r.settings.Sources, Pools: pools, Networks: map[string]forecast.Network{"": r.guessDefaultNetwork()},
 		},
-		node: r.Nodes.Get, block: r.Blocks.Get, exhausted: exhausted, waiting: map[string]int64{}, shares: map[string]namespaceShare{},
-		network: func(name string) why.NetworkIPAMSettings { return r.fetchNetwork(ctx, name) },
+		namespaces: map[string]*metav1.PartialObjectMetadata{},
+		node:       r.Nodes.Get, block: r.Blocks.Get, exhausted: exhausted, waiting: map[string]int64{}, shares: map[string]namespaceShare{},
+		network: func(name string) forecast.Network { return r.fetchNetwork(ctx, name) },
 		endpoint: func(namespace, name string) (*holder.Endpoint, bool) {
 			return r.Endpoints.Get(namespace + "/" + name)
 		},
@@ -53,25 +53,22 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 // fetchNamespaceOnce fetches a namespace, which determines which pools its pods may use. A namespace that cannot be
 // read is ignored, which may make the count wrong.
 func (r *reconciler) fetchNamespaceOnce(ctx context.Context, c *waitingPodCounter, name string) {
-	if c.Namespaces[name] == nil {
-		c.Namespaces[name] = &metav1.PartialObjectMetadata{}
+	if c.namespaces[name] == nil {
+		c.namespaces[name] = &metav1.PartialObjectMetadata{}
 		if stored, err := r.Cluster.Kube().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
-			c.Namespaces[name].ObjectMeta = bounded.NamespaceMeta(&stored.ObjectMeta)
+			c.namespaces[name].ObjectMeta = bounded.NamespaceMeta(&stored.ObjectMeta)
 		}
 	}
 }
 
 // fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
-func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) why.NetworkIPAMSettings {
+func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) forecast.Network {
 	namespace, name, _ := strings.Cut(namespacedName, "/")
 	stored, err := r.Cluster.Kube().Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return why.NetworkIPAMSettings{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
+		return forecast.Network{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
 	}
-	network, err := why.ParseNetwork(namespacedName, stored.Spec.Config)
-	if err != nil {
-		return why.NetworkIPAMSettings{Name: namespacedName, Missing: true} // The container runtime rejects such a configuration too.
-	}
+	network, _ := forecast.ParseNetwork(namespacedName, stored.Spec.Config) // The result says what is invalid.
 	return network
 }
 
@@ -79,18 +76,18 @@ func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) wh
 // network. The controller cannot read the real configuration, a file on the nodes. If Holdfast has assigned
 // addresses only to secondary interfaces, the guess is that another IPAM serves the first interface.
 // Otherwise the result is the zero Network.
-func (r *reconciler) guessDefaultNetwork() why.NetworkIPAMSettings {
+func (r *reconciler) guessDefaultNetwork() forecast.Network {
 	others := false
 	for _, e := range r.Endpoints.All() {
 		for _, a := range e.Record.Addresses {
 			if a.Interface == cluster.FirstInterface {
-				return why.NetworkIPAMSettings{}
+				return forecast.Network{}
 			}
 			others = true
 		}
 	}
 	if others {
-		return why.NetworkIPAMSettings{IPAM: "another"}
+		return forecast.Network{IPAM: "another"}
 	}
-	return why.NetworkIPAMSettings{}
+	return forecast.Network{}
 }

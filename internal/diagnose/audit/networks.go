@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
@@ -16,7 +16,7 @@ type Network struct {
 }
 
 func checkPoolsOfNetworksExist(v *indexedSnapshot, report reportViolationFunc) {
-	staying := why.PoolsByName{}
+	staying := forecast.PoolsByName{}
 	for _, pool := range v.Pools {
 		if pool.Object != nil && pool.Object.DeletionTimestamp == nil {
 			staying[pool.Name] = pool.Object

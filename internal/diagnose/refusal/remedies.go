@@ -3,6 +3,8 @@ package refusal
 import (
 	"cmp"
 	"regexp"
+
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // remedy explains an error of Multus or of another project's plugin.
@@ -17,7 +19,7 @@ type remedy struct {
 // a permanent error in the same words as a timeout.
 func remedies() []remedy {
 	const renewCredentials = "Restart the pod that installs the plugin on this node. For Multus, `kubectl holdfast status` says whether there is one"
-	says := regexp.MustCompile
+	says, missing := regexp.MustCompile, forecast.MissingNetwork("${2}", "${1}")
 	return []remedy{{
 		says: says(`^(?:failed to lookup master "[^"]*": )?Link not found$`), lacksMaster: true,
 		cause: "the node has no interface with the name of the network's master",
@@ -28,8 +30,7 @@ func remedies() []remedy {
 		cure:  "Install it there, or correct the type in the network",
 	}, {
 		says:  says(`^cannot find a network-attachment-definition \((.*?)\) in namespace \((.*?)\): .* not found$`),
-		cause: "there is no network ${1} in namespace ${2}",
-		cure:  "Create it, or write the right one as NAMESPACE/NAME in the pod's annotation: `kubectl get spidermultusconfigs -A` lists them",
+		cause: missing.Cause, cure: missing.Cure,
 	}, {
 		says:  says(`^namespace isolation enabled, .* pod is in namespace (\S+) but refers to target namespace (\S+)$`),
 		cause: "the networks of namespace ${2} are closed to namespace ${1}",

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
@@ -80,20 +80,7 @@ func (r *reconciler) fetchNetworkOf(ctx context.Context, i podInterface) (networ
 }
 
 // isCutOffFromNode reports whether a CNI configuration has macvlan or ipvlan, and no coordinator that works.
-func isCutOffFromNode(config string) (isCutOff bool) {
-	type plugin struct{ Type, Mode string }
-	var list struct {
-		plugin
-		Plugins []plugin
-	}
-	if bounded.JSON(config, &list) != nil {
-		return false
-	}
-	for _, p := range append(list.Plugins, list.plugin) {
-		if p.Type == "coordinator" && p.Mode != "disabled" && p.Mode != "disable" {
-			return false
-		}
-		isCutOff = isCutOff || p.Type == "macvlan" || p.Type == "ipvlan"
-	}
-	return isCutOff
+func isCutOffFromNode(config string) bool {
+	network, _ := forecast.ParseNetwork("", config) // An invalid network has no plugins.
+	return network.HasPlugin("macvlan", "ipvlan") && !network.HasCoordinator()
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -45,30 +46,20 @@ type network struct {
 	usesHoldfastIPAM bool
 }
 
-// pluginConfig holds the keys of a CNI plugin's configuration that decide the kind of its network.
-type pluginConfig struct {
-	Type                        string
-	IsGateway, IsDefaultGateway bool
-	IPAM                        struct{ Type string }
-}
-
 // parseNetwork classifies a CNI configuration or configuration list by its main plugin, which need not be the
 // first of the list.
 func parseNetwork(config string) network {
-	var list struct {
-		pluginConfig
-		Plugins []pluginConfig
-	}
-	if bounded.JSON(config, &list) != nil {
+	parsed, _ := forecast.ParseNetwork("", config)
+	if parsed.IPAM == "" {
 		return network{kind: kindUnknown}
 	}
 	underlayPlugins := []string{"macvlan", "ipvlan", "vlan", "sriov", "ib-sriov", "ipoib", "ovs", "bridge", "cnv-bridge", "host-device", "macvtap", "bond"}
-	for _, plugin := range append(list.Plugins, list.pluginConfig) {
+	for _, plugin := range parsed.Plugins {
 		if !slices.Contains(underlayPlugins, plugin.Type) {
 			continue
 		}
-		n := network{kind: kindUnderlay, usesHoldfastIPAM: plugin.IPAM.Type == "spiderpool"}
-		if plugin.IsGateway || plugin.IsDefaultGateway {
+		n := network{kind: kindUnderlay, usesHoldfastIPAM: parsed.IPAM == forecast.OwnIPAM}
+		if plugin.IsGateway {
 			n.kind = kindGatewayBridge
 		}
 		return n

@@ -26,8 +26,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
@@ -75,7 +76,7 @@ func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) *admiss
 		})
 	})
 	ctx, client := t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
-	settings := affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil)}
+	settings := forecast.Facts{Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil), Sources: feature.PoolSources()}
 	term := reconcile.Term{Cluster: client, Caches: reconcile.NewCaches(ctx, client, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	c := Config{Reader: admission.NewAffinityReader(client, settings, nil), Namespace: "kube-system"}
 	var running sync.WaitGroup

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -99,4 +100,20 @@ func addMissingKeys(section, from Section) {
 // Error returns the error for a key of a former IPAM that cannot be honoured.
 func Error(problem, advice string) error {
 	return types.NewError(types.ErrInvalidNetworkConfig, `in the network's "ipam", `+problem, advice)
+}
+
+// CompetingRoutes returns the destinations of the key "routes" that can take traffic from another interface's default
+// route. Routes in another table do not, nor does a default route with a metric.
+func (k *Keys) CompetingRoutes() (destinations []netip.Prefix) {
+	const mainTable = 254
+	for _, r := range k.Routes {
+		if r == nil || !slices.Contains([]int{0, mainTable}, *cmp.Or(r.Table, new(0))) {
+			continue
+		}
+		to, err := netip.ParsePrefix(r.Dst.String())
+		if yields := to.Bits() == 0 && r.Priority > 0; err == nil && !yields {
+			destinations = append(destinations, to.Masked())
+		}
+	}
+	return destinations
 }

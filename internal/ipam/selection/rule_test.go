@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
@@ -20,7 +20,7 @@ func inputOnRack(annotations map[string]string, pool *v2beta1.SpiderIPPool) *sel
 	return &selection.Input{
 		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", Annotations: annotations}},
 		Node:      &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here", Labels: map[string]string{v2beta1.LabelNodeNumber: "1"}}},
-		Namespace: &metav1.PartialObjectMetadata{}, Interface: "net1", Pools: why.PoolsByName{pool.Name: pool}, DefaultIPv4: []string{pool.Name},
+		Namespace: &metav1.PartialObjectMetadata{}, Interface: "net1", Pools: forecast.PoolsByName{pool.Name: pool}, DefaultIPv4: []string{pool.Name},
 	}
 }
 

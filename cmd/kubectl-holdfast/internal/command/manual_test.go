@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
@@ -120,16 +120,19 @@ func (n *node) startReplica(set string, ordinal int, ifname string, pools ...str
 func (c *cluster) createPendingReplica(set string, ordinal int, network string) {
 	c.Helper()
 	ctx, pod := c.Context(), c.replicaOf(set, ordinal)
-	pools := why.PoolsByName{}
+	pools := forecast.PoolsByName{}
 	for _, pool := range apitest.Must[*v2beta1.SpiderIPPoolList](c)(c.kinds.IPPools().List(ctx, metav1.ListOptions{})).Items {
 		pools[pool.Name] = &pool
 	}
 	config := apitest.Must[*v2beta1.SpiderMultusConfig](c)(c.kinds.MultusConfigs("kube-system").Get(ctx, network, metav1.GetOptions{}))
 	rendered := apitest.Must[multus.RenderedNetworkAttachment](c)(multus.Render(config))
 	defaults, fullName := daemon.DefaultConfig(), "kube-system/"+network
+	parsed := apitest.Must[forecast.Network](c)(forecast.ParseNetwork(fullName, rendered.Config))
 	in := affinity.Inputs{
-		Settings: affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: defaults.Identities()},
-		Pools:    pools, Networks: map[string]affinity.Network{fullName: affinity.ParseNetwork(fullName, rendered.Config)},
+		Facts: forecast.Facts{
+			Settings: forecast.DefaultSettings(), Keeping: defaults.Identities(),
+			Pools: pools, Networks: map[string]forecast.Network{fullName: parsed},
+		},
 		Endpoint: apitest.Must[*v2beta1.SpiderEndpoint](c)(c.kinds.Endpoints(c.namespace).Get(ctx, pod.Name, metav1.GetOptions{})),
 	}
 	apitest.Must[*corev1.Pod](c)(c.kube.CoreV1().Pods(c.namespace).Create(ctx, in.Plan(pod).AddTo(pod), metav1.CreateOptions{}))

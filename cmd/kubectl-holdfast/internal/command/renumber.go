@@ -16,9 +16,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -369,7 +370,7 @@ func usablePools(inputs *why.PoolChoiceInputs, pod *corev1.Pod, k *keptAddress) 
 			continue
 		}
 		static := slices.Clone(c.Asks)
-		for _, text := range inputs.Resources[k.nextPod].IPAMClaims[k.Interface].IPs {
+		for _, text := range inputs.IPAMClaimOf(k.nextPod, k.Interface).IPs {
 			if addr, ok := parseAddress(text); ok {
 				static = append(static, addr)
 			}
@@ -397,7 +398,7 @@ func usablePools(inputs *why.PoolChoiceInputs, pod *corev1.Pod, k *keptAddress) 
 }
 
 // storeRequests writes or withdraws the requests, and prints what will happen.
-func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools why.PoolsByName, kept []keptAddress, f renumberFlags) error {
+func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools forecast.PoolsByName, kept []keptAddress, f renumberFlags) error {
 	patches := map[string]map[string]*string{}
 	set := func(pool, key string, value *string) {
 		if patches[pool] == nil {

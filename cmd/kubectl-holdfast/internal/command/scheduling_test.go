@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
@@ -23,10 +23,10 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 	}
 	spec := v2beta1.IPPoolSpec{Subnet: "10.152.0.0/16", IPs: v2beta1.Ranges{"10.152.0.16-10.152.0.19"}, NodeName: []string{"pending-a"}}
 	c.pool("pending", spec)
-	in := affinity.Inputs{
-		Settings: affinity.Settings{AgentSettings: why.DefaultAgentSettings()},
-		Pools:    why.PoolsByName{"pending": {ObjectMeta: metav1.ObjectMeta{Name: "pending"}, Spec: spec}},
-	}
+	in := affinity.Inputs{Facts: forecast.Facts{
+		Settings: forecast.DefaultSettings(),
+		Pools:    forecast.PoolsByName{"pending": {ObjectMeta: metav1.ObjectMeta{Name: "pending"}, Spec: spec}},
+	}}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["pending"]}`}}, Spec: podSpec("")}
 	_, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), in.Plan(pod).AddTo(pod), metav1.CreateOptions{})
 	c.must(err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 

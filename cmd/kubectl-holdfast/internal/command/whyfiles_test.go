@@ -137,7 +137,7 @@ func TestWhyCountsNetworksReservationsAndNamespacesAsApplied(t *testing.T) {
 	config := spiderDocument("SpiderMultusConfig", "name: other, annotations: {multus.spidernet.io/cr-name: lan}", "cniType: macvlan, macvlan: {master: [eth1], ippools: {ipv4: [applied]}}")
 	definition := "apiVersion: k8s.cni.cncf.io/v1\nkind: NetworkAttachmentDefinition\nmetadata: {name: lan}\n" + `spec: {config: '{"type":"bridge","ipam":{"type":"host-local"}}'}`
 	reservation := spiderDocument("SpiderReservedIP", "name: applied", "ips: [10.158.2.1-10.158.2.3]")
-	c.judges([]string{web, pool}, 1, "there is no NetworkAttachmentDefinition applied/lan")
+	c.judges([]string{web, pool}, 1, "there is no network lan in namespace applied")
 	c.judges([]string{web, pool, config}, 0, "applied 4 can be used the network (ippools")
 	c.judges([]string{web, definition}, 0, "from the plugin host-local")
 	c.judges([]string{web, pool, config, definition}, 0, "from the plugin host-local", "SpiderMultusConfig other has no effect")
@@ -188,7 +188,7 @@ func TestWhyReplacesStoredObjectsAndCountsRunningPodsOnce(t *testing.T) {
 	c.judges([]string{db(5), poolDocument("running", 4, 1, 5, "")}, 0)
 	c.judges([]string{db(6), poolDocument("running", 4, 1, 5, "")}, 1, "needs 4 more and gets 3")
 	c.judges([]string{workloadDocument("StatefulSet", "db", 3, namesPool("absent"))}, 1, "does not exist")
-	c.judges([]string{workloadDocument("StatefulSet", "db", 2, "v1.multus-cni.io/default-network: running/absent")}, 1, "there is no NetworkAttachmentDefinition")
+	c.judges([]string{workloadDocument("StatefulSet", "db", 2, "v1.multus-cni.io/default-network: running/absent")}, 1, "there is no network absent")
 	c.judges([]string{strings.ReplaceAll(db(2), "app: db", "app: other")}, 1, "StatefulSet db is invalid: spec")
 	stored := apitest.Must[*v2beta1.SpiderIPPool](t)(c.kinds.IPPools().Get(t.Context(), "running", metav1.GetOptions{}))
 	if !slices.Equal(stored.Spec.IPs, v2beta1.Ranges{"10.158.4.1-10.158.4.3"}) {

@@ -43,7 +43,7 @@ func TestWhyJudgesTheNetworksOfAVirtualMachine(t *testing.T) {
 		selection.KubeVirtInterfaceName("lan")+" 1 guest 4 can be used", "asks for 10.158.72.2")
 	judge(`holdfast.dev/addresses: '{"wan": ["10.158.72.2"]}'`, lan, 1, "write the name in its spec.networks")
 	judge("", "{name: lan, multus: {networkName: guest/guest, default: true}}", 0, "eth0 1 guest 4 can be used")
-	judge("", "{name: lan, multus: {networkName: other/missing}}", 1, "there is no NetworkAttachmentDefinition other/missing")
+	judge("", "{name: lan, multus: {networkName: other/missing}}", 1, "there is no network missing in namespace other")
 	judge("", "lan", 1, "VirtualMachine erp is invalid")
 }
 

@@ -11,9 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // explanation is the result of `kubectl holdfast why`.
@@ -26,7 +27,7 @@ type explanation struct {
 	RefusedAt time.Time `json:"refusedAt,omitzero"`
 	Warnings  []string  `json:"warnings,omitempty"`
 
-	pools why.PoolsByName
+	pools forecast.PoolsByName
 }
 
 // getsNoAddress reports whether an interface has no address, and gets none.

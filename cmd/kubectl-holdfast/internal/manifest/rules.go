@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // CheckRules records the faults that a dry run has not found: the user may lack the right to one, the webhook
 // may be away, and a dry run does not see the other objects of the files. Pools and networks are judged by the
 // webhook's own functions.
-func (f *Files) CheckRules(storedPools why.PoolsByName, settings why.AgentSettings) {
+func (f *Files) CheckRules(storedPools forecast.PoolsByName, settings forecast.Settings) {
 	objects, _ := Accepted[metav1.Object](f)
 	for _, o := range objects {
 		o.respellAddresses()
@@ -121,7 +121,7 @@ func (p *parsedPool) mayConflictWith(other *parsedPool) bool {
 
 // checkPools validates each pool of the files against the pools that exist after all files are applied. The
 // webhook's function parses every pool that it gets, so it gets only the first few that may conflict.
-func (f *Files) checkPools(stored why.PoolsByName, rules admission.Rules) {
+func (f *Files) checkPools(stored forecast.PoolsByName, rules admission.Rules) {
 	objects, pools := Accepted[*v2beta1.SpiderIPPool](f)
 	after := maps.Clone(stored)
 	for _, pool := range pools {

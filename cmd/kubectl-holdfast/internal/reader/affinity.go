@@ -10,14 +10,13 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 // ExplainScheduling explains the node and the added affinity of a pod that has not started. The result is empty if
@@ -26,12 +25,12 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 	if !affinity.AwaitsFirstStart(pod) || len(c.Nodes) == 0 {
 		return nil, nil
 	}
-	settings, features := r.affinitySettings(ctx)
-	if pod.Spec.NodeName != "" && !features.addsAffinityTo(pod, settings) { // Its successor could go to any node too.
+	features := r.schedulingFeatures(ctx)
+	if pod.Spec.NodeName != "" && !features.addsAffinityTo(pod, c.Settings) { // Its successor could go to any node too.
 		return nil, nil
 	}
-	in := r.newAffinityInputs(ctx, c, settings, pod)
-	if id := settings.Keeping.IdentityOf(pod); id.Sticky {
+	in := r.newAffinityInputs(ctx, c, pod)
+	if id := c.Keeping.IdentityOf(pod); id.Sticky {
 		endpoints, err := r.endpoints(ctx, pod.Namespace, named(id.Name))
 		if err != nil && !apierrors.IsForbidden(err) { // [Reader.AddCurrentAddresses] warns about missing rights.
 			return nil, r.explainAPIError("SpiderEndpoint "+id.Name, err)
@@ -61,19 +60,19 @@ func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, volumes ...cluster.Ti
 // would add. Each workload has at most one explanation, preferably about a blocked pod. The
 // SpiderEndpoints of the workloads' namespaces must have been listed.
 func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
-	settings, features := l.affinitySettings(ctx)
+	features := l.schedulingFeatures(ctx)
 	byWorkload := map[*why.Workload]affinity.Explanation{}
 	plan := c.NewPlan(workloads, func(w *why.Workload, pod *corev1.Pod) {
 		if !affinity.Applies(pod) || len(c.Nodes) == 0 {
 			return
 		}
-		in := l.newAffinityInputs(ctx, c, settings, pod)
-		if id := settings.Keeping.IdentityOf(pod); id.Sticky {
+		in := l.newAffinityInputs(ctx, c, pod)
+		if id := c.Keeping.IdentityOf(pod); id.Sticky {
 			in.Endpoint = l.endpointsByNamespace[pod.Namespace][id.Name]
 		}
 		inFiles := l.files.Find(schema.GroupKind{Kind: w.Kind}, w.Namespace, w.Name)
 		exists := w.Kind == "Pod" && inFiles != nil && inFiles.Stored != nil // The webhook sees only new pods.
-		if features.addsAffinityTo(pod, settings) && !exists {
+		if features.addsAffinityTo(pod, c.Settings) && !exists {
 			placed, _ := in.Place(pod) // The explanation has the warnings.
 			*pod = *placed
 		}
@@ -122,7 +121,7 @@ type schedulingFeatures struct {
 	ReplacePods     bool `json:"replacePods"`
 }
 
-func (f schedulingFeatures) addsAffinityTo(pod *corev1.Pod, settings affinity.Settings) bool {
+func (f schedulingFeatures) addsAffinityTo(pod *corev1.Pod, settings forecast.Settings) bool {
 	return f.PodNodeAffinity && pod.Namespace != settings.InstallNamespace
 }
 
@@ -137,30 +136,23 @@ func (f schedulingFeatures) describeRepair(w *why.Workload, pod *corev1.Pod) str
 	return "Holdfast then replaces it"
 }
 
-// affinitySettings returns the settings that a pod's node affinity depends on.
-func (r *Reader) affinitySettings(ctx context.Context) (affinity.Settings, schedulingFeatures) {
+func (r *Reader) schedulingFeatures(ctx context.Context) schedulingFeatures {
 	s, _ := r.settings(ctx) // [Reader.LoadPoolChoiceInputs] has already warned about settings that cannot be read.
-	return s.Settings, s.features
+	return s.features
 }
 
 // newAffinityInputs returns the objects that decide a pod's node affinity, except its SpiderEndpoint.
-func (r *Reader) newAffinityInputs(ctx context.Context, c *why.PoolChoiceInputs, settings affinity.Settings, pod *corev1.Pod) *affinity.Inputs {
+func (r *Reader) newAffinityInputs(ctx context.Context, c *why.PoolChoiceInputs, pod *corev1.Pod) *affinity.Inputs {
 	in := &affinity.Inputs{
-		Settings: settings, Pools: c.Pools, Namespace: c.Namespaces[pod.Namespace],
-		Networks: map[string]affinity.Network{}, IPAMClaims: map[string]*ipamclaim.IPAMClaim{}, Nodes: map[string]*corev1.Node{},
+		Facts: *c.Facts(pod), Nodes: map[string]*corev1.Node{},
 		LesseeOf: func(addr netip.Addr) string { return cluster.LesseeName(ctx, r.api, addr) },
 	}
 	for i := range c.Nodes {
 		in.Nodes[c.Nodes[i].Name] = &c.Nodes[i]
 	}
-	for _, full := range affinity.NetworkNames(pod, settings.ClusterNetwork) {
-		network := affinity.ParseNetwork(full, c.NetworkConfigs[full])
-		network.Missing = c.Networks[full].Missing
-		in.Networks[full] = network
-	}
-	decoded := affinity.DecodePod(pod, settings.Keeping)
-	for ifname, known := range c.Resources[pod].IPAMClaims {
-		in.IPAMClaims[decoded.IPAMClaims[ifname]] = &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Name: known.Name}, Status: ipamclaim.Status{IPs: known.IPs}}
+	in.Networks = map[string]forecast.Network{} // The webhook does not know the nodes' default network.
+	for _, name := range affinity.NetworkNames(pod, c.Settings.ClusterNetwork) {
+		in.Networks[name] = c.Networks[name]
 	}
 	return in
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -261,7 +261,7 @@ func (b *auditBuilder) addPoolsOfNetworks(ctx context.Context, settings *setting
 	networks, err := b.networks(ctx, "")
 	b.recordUnchecked("the pools of networks", b.explainAPIError("NetworkAttachmentDefinitions", err))
 	for _, stored := range networks {
-		n, _ := why.ParseNetwork(stored.Namespace+"/"+stored.Name, stored.Spec.Config) // An invalid network names no pool.
+		n, _ := forecast.ParseNetwork(stored.Namespace+"/"+stored.Name, stored.Spec.Config) // An invalid network names no pool.
 		if !settings.EnableIPv4 {
 			n.IPv4 = nil
 		}

@@ -9,15 +9,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 // loadResourceAndIPAMClaims reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a
 // warning for the operator.
 func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, pod *corev1.Pod) why.PodNICsAndIPAMClaims {
-	resources := why.PodNICsAndIPAMClaims{IPAMClaims: map[string]selection.IPAMClaim{}}
+	resources := why.PodNICsAndIPAMClaims{IPAMClaims: map[string]*ipamclaim.IPAMClaim{}}
 	for _, ref := range pod.Spec.ResourceClaims {
 		resourceClaim, err := l.fetchResourceClaim(ctx, pod, ref)
 		if err != nil {
@@ -25,19 +26,14 @@ func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, po
 		}
 		resources.NICs = append(resources.NICs, resourceClaim.NICs()...)
 	}
-	if named := selection.IPAMClaimNamesByInterface(pod); len(named) > 0 {
+	if identity.RefersToIPAMClaim(pod) {
 		list, err := l.kube.IPAMClaims(pod.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			l.addWarning(l.explainAPIError("IPAMClaims, which may name addresses", err))
 			return resources
 		}
-		for _, ipamClaim := range list.Items {
-			for ifname, name := range named {
-				hasDefaultName := name == "" && selection.IsIPAMClaimNamedAfterInterface(ipamClaim.Name, pod, ifname)
-				if ipamClaim.Name == name || hasDefaultName {
-					resources.IPAMClaims[ifname] = selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}
-				}
-			}
+		for i := range list.Items {
+			resources.IPAMClaims[list.Items[i].Name] = &list.Items[i]
 		}
 	}
 	return resources

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // FindNetwork returns the definition of the network NAMESPACE/NAME. For a bare name, it takes the network in the
@@ -57,8 +57,8 @@ func (r *Reader) DescribeNetworks(ctx context.Context) ([]Network, error) {
 	}
 	all := []Network{}
 	for _, d := range definitions {
-		parsed, err := why.ParseNetwork(d.Namespace+"/"+d.Name, d.Spec.Config)
-		n := Network{Namespace: d.Namespace, Name: d.Name, Type: parsed.Plugin, Link: parsed.Config.Link, IPAM: parsed.IPAM, Pools: slices.Concat(parsed.IPv4, parsed.IPv6)}
+		parsed, err := forecast.ParseNetwork(d.Namespace+"/"+d.Name, d.Spec.Config)
+		n := Network{Namespace: d.Namespace, Name: d.Name, Type: parsed.Config.Plugin, Link: parsed.Config.Link, IPAM: parsed.IPAM, Pools: slices.Concat(parsed.IPv4, parsed.IPv6)}
 		if err != nil {
 			n.Invalid = err.Error()
 		}

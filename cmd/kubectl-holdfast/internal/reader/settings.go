@@ -11,17 +11,17 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // settings are the decoded files of the chart's ConfigMaps.
 type settings struct {
-	affinity.Settings
+	forecast.Settings
+	Keeping  identity.AddressKeepingRules
 	features schedulingFeatures
 	subnets  application.Settings
 	// files has the texts by name.
@@ -54,11 +54,11 @@ func (r *Reader) settings(ctx context.Context) (*settings, error) {
 func decodeSettings(namespace string, files map[string]string) *settings {
 	s := &settings{files: files}
 	stored := struct {
-		why.AgentSettings
+		forecast.Settings
 		schedulingFeatures
 		EnableKubevirtStaticIP bool                          `json:"enableKubevirtStaticIP"`
 		StableOwners           *identity.StablePodOwnerKinds `json:"stableOwners"`
-	}{AgentSettings: why.DefaultAgentSettings(), EnableKubevirtStaticIP: true}
+	}{Settings: forecast.DefaultSettings(), EnableKubevirtStaticIP: true}
 	if files["conf.yml"]+files["subnets.yml"] == "" {
 		s.subnets = application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
 	}
@@ -71,7 +71,7 @@ func decodeSettings(namespace string, files map[string]string) *settings {
 		decode(file, &stored)
 	}
 	decode("subnets.yml", &s.subnets)
-	s.AgentSettings, s.features = stored.AgentSettings, stored.schedulingFeatures
+	s.Settings, s.features = stored.Settings, stored.schedulingFeatures
 	s.InstallNamespace, s.NoAutomaticPools = namespace, !s.subnets.MakesPools()
 	s.Keeping = identity.NewRules(s.EnableStatefulSet, stored.EnableKubevirtStaticIP, stored.StableOwners)
 	return s

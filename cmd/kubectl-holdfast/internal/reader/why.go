@@ -14,8 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -60,9 +61,9 @@ func (l *addressRecordsLoader) findReservation(addr netip.Addr) (name string, ok
 // loadPoolsNodesAndSettings reads the pools, blocks, nodes, namespaces and the agents' settings.
 func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, error) {
 	c := &why.PoolChoiceInputs{
-		Pools: why.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
-		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{},
-		NetworkConfigs: map[string]string{}, Renumbering: map[netip.Addr]string{},
+		Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
+		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]forecast.Network{},
+		Renumbering: map[netip.Addr]string{},
 	}
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
@@ -111,10 +112,10 @@ func (l *addressRecordsLoader) loadNodes(ctx context.Context, c *why.PoolChoiceI
 // loadAgentSettings reads the agents' settings and the nodes' default CNI configuration.
 func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.PoolChoiceInputs) (err error) {
 	settings := l.loadSettings(ctx)
-	c.Settings, c.Keeping = settings.AgentSettings, settings.Keeping
+	c.Settings, c.Keeping = settings.Settings, settings.Keeping
 	for _, file := range []string{"cni.conflist", "default-network.conflist"} {
 		if text, ok := settings.files[file]; ok {
-			if c.Networks[""], err = why.ParseNetwork("", text); err != nil {
+			if c.Networks[""], err = forecast.ParseNetwork("", text); err != nil {
 				l.addWarning(err)
 			}
 		}
@@ -151,7 +152,7 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 			return err
 		}
 		for _, ifname := range interfaces {
-			n := why.MultusNetworkOfInterface(decoded, ifname, c.Settings.ClusterNetwork)
+			n := forecast.NetworkOf(decoded, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
 				l.addWarning(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
 			} else if !known {
@@ -165,17 +166,16 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 		stored, err := l.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
-			c.Networks[full] = why.NetworkIPAMSettings{Name: full, Missing: true}
+			c.Networks[full] = forecast.Network{Name: full, Missing: true}
 			continue
 		case err != nil:
 			if err := l.turnForbiddenIntoWarning("NetworkAttachmentDefinition "+full, err); err != nil {
 				return err
 			}
-			c.Networks[full] = why.NetworkIPAMSettings{Name: full}
+			c.Networks[full] = forecast.Network{Name: full}
 			continue
 		}
-		c.NetworkConfigs[full] = stored.Spec.Config
-		if c.Networks[full], err = why.ParseNetwork(full, stored.Spec.Config); err != nil {
+		if c.Networks[full], err = forecast.ParseNetwork(full, stored.Spec.Config); err != nil {
 			return err
 		}
 	}

@@ -17,10 +17,11 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
@@ -30,7 +31,7 @@ type ExplainedFiles struct {
 	// Scheduling has one explanation for each workload whose pods get node affinity for their addresses.
 	Scheduling []affinity.Explanation
 	// Pools are the pools as they would be.
-	Pools why.PoolsByName
+	Pools forecast.PoolsByName
 }
 
 // ExplainFiles explains which addresses and nodes the pods of the files would get. If the files have faults
@@ -67,7 +68,7 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	if err := l.applyNetworks(ctx, c, files); err != nil {
 		return nil, err
 	}
-	networksOfFiles := slices.Sorted(maps.Keys(c.NetworkConfigs))
+	networksOfFiles := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Networks)), func(name string) bool { return name == "" })
 	// The plan explains a pod whose interfaces are unknown, and such a pod has no networks to read.
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
 		_, err := selection.Interfaces(pod)
@@ -181,9 +182,8 @@ func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolCho
 		}
 	}
 	for name, text := range configByName {
-		c.NetworkConfigs[name] = text
 		var err error
-		if c.Networks[name], err = why.ParseNetwork(name, text); err != nil {
+		if c.Networks[name], err = forecast.ParseNetwork(name, text); err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
-	"github.com/holdfast-ipam/holdfast/internal/feature"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -66,7 +66,7 @@ type Plan struct {
 	annotations map[string]string
 	// device is the resource of which each pod needs one, or empty.
 	device corev1.ResourceName
-	pools  why.PoolsByName
+	pools  forecast.PoolsByName
 }
 
 // Node is a node that is tried.
@@ -85,12 +85,12 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		return nil, err
 	}
 	o.Network = definition.Namespace + "/" + definition.Name
-	network, err := why.ParseNetwork(o.Network, definition.Spec.Config)
+	network, err := forecast.ParseNetwork(o.Network, definition.Spec.Config)
 	if err != nil {
 		return nil, err
 	}
 	p := &Plan{
-		Options: o, Plugin: network.Plugin, Master: network.Config.Link, HasCoordinator: network.HasCoordinator,
+		Options: o, Plugin: network.Config.Plugin, Master: network.Config.Link, HasCoordinator: network.HasCoordinator("auto", "underlay"),
 		device: corev1.ResourceName(definition.Annotations[deviceAnnotation]), Skipped: map[string]string{},
 	}
 	if p.Interface == "" {
@@ -131,7 +131,7 @@ func interfaceOfPodsIn(pods []*corev1.Pod, network string) string {
 		interfaces, _ := decoded.Interfaces()
 		for _, ifname := range interfaces {
 			switch {
-			case why.MultusNetworkOfInterface(decoded, ifname, "") != network:
+			case forecast.NetworkOf(decoded, ifname, "") != network:
 			case ifname == FirstInterface:
 				asFirst++
 			default:
@@ -150,10 +150,9 @@ func interfaceOfPodsIn(pods []*corev1.Pod, network string) string {
 
 // namePools annotates the pods with the pools of the flag. If there are none, and the network names none, it takes those
 // of a pod in the network. A default pool is rarely meant, because it usually serves another network.
-func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, network *why.NetworkIPAMSettings, model *corev1.Pod) error {
+func (p *Plan) namePools(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, network *forecast.Network, model *corev1.Pod) error {
 	namesPools := len(network.IPv4)+len(network.IPv6) > 0
-	hasOtherIPAM := network.IPAM != "" && network.IPAM != "spiderpool"
-	if len(p.Pools) == 0 && !namesPools && !hasOtherIPAM && len(p.pools.Default()) < len(p.pools) {
+	if len(p.Pools) == 0 && !namesPools && !network.HasOtherIPAM() && len(p.pools.Default()) < len(p.pools) {
 		if p.Pools = poolsOfPodIn(r.PodsOf(ctx, p.Namespace), inputs, p.Network); len(p.Pools) == 0 {
 			return fmt.Errorf("network %s names no pool: choose one with --pool (%s)", p.Network, holder.JoinFirstNames(slices.Sorted(maps.Keys(p.pools)), shownNames))
 		}
@@ -198,10 +197,10 @@ func poolsOfPodIn(pods []*corev1.Pod, inputs *why.PoolChoiceInputs, network stri
 	for _, pod := range pods {
 		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
 		for _, ifname := range decoded.InterfacesWithAnnotatedPools() {
-			if why.MultusNetworkOfInterface(decoded, ifname, inputs.Settings.ClusterNetwork) != network {
+			if forecast.NetworkOf(decoded, ifname, inputs.Settings.ClusterNetwork) != network {
 				continue
 			}
-			in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, Pools: inputs.Pools, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{}}
+			in := inputs.Facts(pod).Gather(decoded, nil, &forecast.Attachment{Name: ifname})
 			pools, _ := in.NamedPools()
 			for _, pool := range pools {
 				names = append(names, pool.Name)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -81,11 +82,14 @@ func (h *Pinner) fetchCNINetworkName(ctx context.Context, defaultNamespace, refe
 		return "", nil
 	}
 	attachment, err := h.Cluster.Kube().Networks(namespace).Get(ctx, name, metav1.GetOptions{})
-	var config struct{ Name string }
-	if err != nil || bounded.JSON(attachment.Spec.Config, &config) != nil || len(config.Name) > bounded.NameBytes {
+	if err != nil {
 		return "", err
 	}
-	return config.Name, nil
+	network, _ := forecast.ParseNetwork(reference, attachment.Spec.Config) // An invalid network has no name.
+	if len(network.Config.Name) > bounded.NameBytes {
+		return "", nil
+	}
+	return network.Config.Name, nil
 }
 
 // deleteIPAMClaim deletes an IPAMClaim, and then removes the finalizer of the ipam-extensions. In this order, the

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -99,27 +100,17 @@ func (c *ipamClaimTracker) ofInterface(ctx context.Context, pod *selection.Pod, 
 	if ipamClaim == nil {
 		return none, err
 	}
-	// Before the ADD, only the name of the NetworkAttachmentDefinition is known.
+	// Before the ADD, only the name of the NetworkAttachmentDefinition is known, so a mismatch is no error yet.
 	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])
-	if ipamClaim.Spec.Network != network && c.keepsAddressesWithoutIPAMClaim(pod, ipamClaim) {
-		return none, nil
+	usable, err := forecast.CheckIPAMClaim(ipamClaim, pod, q.Interface, network, c.Config.Identities().Machines)
+	switch {
+	case err == nil:
+		return usable, nil
+	case q.Network == "":
+		return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
 	}
-	if q.Network != "" && ipamClaim.Spec.Network != q.Network {
-		// Only an ADD in the IPAMClaim's own network may change its status.
-		c.recordAddResult(pod, q.Interface, nil)
-		return none, agent.InvalidConfigError(fmt.Errorf(
-			"IPAMClaim %s is for network %q (spec.network), and interface %s is in %q: remove the claim's finalizers and delete it, and the next claim gets an address of this network",
-			ipamClaim.Name, ipamClaim.Spec.Network, q.Interface, q.Network))
-	}
-	return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
-}
-
-// keepsAddressesWithoutIPAMClaim reports whether the pod's virtual machine is served without the IPAMClaim if the
-// IPAMClaim is for another network. That applies to a generated IPAMClaim, because the ipam-extensions do not
-// update it when the machine changes its network. The controller deletes it once its address is unused.
-func (c *ipamClaimTracker) keepsAddressesWithoutIPAMClaim(pod *selection.Pod, ipamClaim *ipamclaim.IPAMClaim) bool {
-	owner := ipamClaim.OwningMachine()
-	return owner != nil && owner.Name == pod.Machine && c.Config.Identities().Machines
+	c.recordAddResult(pod, q.Interface, nil) // Only an ADD in the IPAMClaim's own network may change its status.
+	return none, agent.InvalidConfigError(err)
 }
 
 // findGeneratedIPAMClaimName returns the name of the IPAMClaim that the ipam-extensions generate for an interface

@@ -23,11 +23,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
-	"github.com/holdfast-ipam/holdfast/internal/feature"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 // ModeAnnotation is the pod annotation that says how the pod is tied to the nodes where its kept addresses work:
@@ -46,23 +44,12 @@ const (
 	freeAddressWeight = 10
 )
 
-// Settings holds the agents' settings that decide where a pod's addresses work.
-type Settings struct {
-	why.AgentSettings
-	Keeping identity.AddressKeepingRules
-}
-
-// Inputs holds the objects, other than the pod, that a pod's affinity depends on.
+// Inputs holds the objects, other than the pod, that a pod's affinity depends on. The facts have only the networks that
+// [NetworkNames] lists.
 type Inputs struct {
-	Settings  Settings
-	Pools     selection.Pools
-	Namespace *metav1.PartialObjectMetadata
-	// Networks holds the networks that [NetworkNames] lists. An absent network counts as unknown.
-	Networks map[string]Network
+	forecast.Facts
 	// Endpoint is the SpiderEndpoint of the pod's name or virtual machine, or nil.
 	Endpoint *v2beta1.SpiderEndpoint
-	// IPAMClaims holds the IPAMClaims that the pod refers to, and those that are generated for its machine, by name.
-	IPAMClaims map[string]*ipamclaim.IPAMClaim
 	// Nodes holds the nodes that [Inputs.NodeNames] lists, as far as they exist.
 	Nodes map[string]*corev1.Node
 	// LesseeOf returns the name of the node that leases an address, or "" if that is unknown. It may be nil. It is
@@ -94,15 +81,11 @@ func LimitsNodes(pool *v2beta1.SpiderIPPool) bool {
 }
 
 // NetworkNames returns the namespace/name of each Multus network of a pod.
-func NetworkNames(pod *corev1.Pod, clusterNetwork string) (names []string) {
-	decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
-	for _, ifname := range interfaceNames(decoded) {
-		in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, ClusterNetwork: clusterNetwork}
-		if name, err := in.Network(); err == nil && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
+func NetworkNames(pod *corev1.Pod, clusterNetwork string) []string {
+	if decoded := selection.DecodePod(pod, identity.AddressKeepingRules{}); interfaceNames(decoded) != nil {
+		return forecast.NetworkNames(decoded, clusterNetwork)
 	}
-	return names
+	return nil
 }
 
 // interfaceNames returns the names of a pod's interfaces, or nil if they are too many or Multus would reject
@@ -118,7 +101,7 @@ func interfaceNames(pod *selection.Pod) []string {
 type podInterface struct {
 	// input has no node.
 	input   selection.Input
-	network Network
+	network forecast.Network
 	// isAnnotated is set if the pod's annotations show that this interface is meant to use pools.
 	isAnnotated bool
 	// selected has the pools that can be used on some node.
@@ -149,7 +132,7 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 	candidates := 0
 	for _, ifname := range interfaceNames(pod) {
 		i := in.newInterface(pod, ifname)
-		if all = append(all, i); !i.network.usesOtherIPAM() {
+		if all = append(all, i); !i.network.HasOtherIPAM() {
 			candidates++
 		}
 	}
@@ -161,7 +144,7 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 	distributeKeptAddresses(in.keptAddresses(pod), all)
 	return slices.DeleteFunc(all, func(i *podInterface) bool {
 		if i.network.IPAM != "" {
-			return i.network.usesOtherIPAM()
+			return i.network.HasOtherIPAM()
 		}
 		// The network's configuration is a file on the nodes, or does not exist yet. The interface counts if
 		// the pod's annotations or its endpoint show that it is meant to use pools.
@@ -171,37 +154,11 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 
 // newInterface selects the pools of an interface as the agent would, but for any node.
 func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
-	s := &in.Settings
-	i := &podInterface{expired: in.Expired, input: selection.Input{
-		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Sources: feature.PoolSources(), Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
-		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, RoutedNetwork: s.RoutedNetwork, InstallNamespace: s.InstallNamespace,
-	}}
-	if name, err := i.input.Network(); err == nil {
-		i.network = in.Networks[name]
+	if isClosed(in.Expired) {
+		return &podInterface{input: in.Gather(pod, nil, &forecast.Attachment{Name: ifname}), expired: in.Expired}
 	}
-	i.network.ApplyTo(&i.input)
-	i.input.SwitchesPools = s.PoolChange == "switch"
-	if c := in.ipamClaimOf(pod, ifname, &i.network); c != nil && !selection.KnownAndDifferent(c.Spec.Network, i.network.Config.Name) {
-		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
-	}
-	if !i.hasExpired() && i.input.CheckNetwork(s.SharedNamespaces) == nil {
-		i.selected, _ = selection.SelectByVersion(i.input) // The agent reports the error in an event on the pod.
-	}
-	return i
-}
-
-// ipamClaimOf returns the IPAMClaim of an interface, or nil. KubeVirt's ipam-extensions add their reference only after
-// Holdfast's webhook has seen the pod, so a machine's IPAMClaim is also found by its name.
-func (in *Inputs) ipamClaimOf(pod *selection.Pod, ifname string, network *Network) *ipamclaim.IPAMClaim {
-	if name := pod.IPAMClaims[ifname]; name != "" || !network.AllowsPersistentIPs {
-		return in.IPAMClaims[name]
-	}
-	for _, c := range in.IPAMClaims {
-		if pod.IsIPAMClaimNamedAfterInterface(c.Name, ifname) {
-			return c
-		}
-	}
-	return nil
+	i := in.Foresee(pod, ifname, nil) // The agent reports its error in an event on the pod.
+	return &podInterface{input: i.Input, network: i.Network, selected: i.Selected, expired: in.Expired}
 }
 
 // nodesOfPools returns the nodes on which the interface can get an address from one of the pools. The pools
@@ -301,7 +258,7 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 	if mode != modePreferred && mode != modeRequired {
 		p.warn("annotation %s is %.40q and has no effect: want %q, %q or %q", ModeAnnotation, mode, modePreferred, modeRequired, modeNone)
 	}
-	decoded := DecodePod(pod, in.Settings.Keeping)
+	decoded := DecodePod(pod, in.Keeping)
 	names, err := decoded.Interfaces()
 	if err := cmp.Or(err, bounded.Check(len(names), bounded.PlacedInterfaces, "interfaces")); bounded.IsExceeded(err) {
 		p.warn("the pod gets no node affinity for its addresses: %v", err)

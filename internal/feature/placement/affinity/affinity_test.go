@@ -15,8 +15,9 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/why"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -43,7 +44,7 @@ func nodes() (all []corev1.Node) {
 }
 
 func newInputs(t *testing.T) *affinity.Inputs {
-	pools := why.PoolsByName{}
+	pools := forecast.PoolsByName{}
 	for name, spec := range map[string]string{
 		"rack-a":  `subnet: 10.1.0.0/24, ips: [10.1.0.1-10.1.0.9], nodeAffinity: {matchLabels: {rack: a}}`,
 		"rack-b":  `subnet: 10.2.0.0/24, ips: [10.2.0.1-10.2.0.9], nodeAffinity: {matchLabels: {rack: b}}, default: true`,
@@ -57,18 +58,18 @@ func newInputs(t *testing.T) *affinity.Inputs {
 		pools[name] = parse[v2beta1.SpiderIPPool](t, fmt.Sprintf("{metadata: {name: %s}, spec: {%s}}", name, spec))
 	}
 	pools["full"].Status.Conditions = []metav1.Condition{{Type: v2beta1.ConditionExhausted, Status: metav1.ConditionTrue}}
-	in := &affinity.Inputs{
-		Settings: affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil)},
-		Pools:    pools, Networks: map[string]affinity.Network{}, Namespace: &metav1.PartialObjectMetadata{}, Nodes: map[string]*corev1.Node{"a1": &nodes()[0]},
-		IPAMClaims: map[string]*ipamclaim.IPAMClaim{"held": {ObjectMeta: metav1.ObjectMeta{Name: "held"}, Status: ipamclaim.Status{IPs: []string{"10.1.0.3/24"}}}},
-	}
+	in := &affinity.Inputs{Nodes: map[string]*corev1.Node{"a1": &nodes()[0]}, Facts: forecast.Facts{
+		Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil),
+		Pools: pools, Networks: map[string]forecast.Network{}, Namespace: &metav1.PartialObjectMetadata{}, Sources: feature.PoolSources(),
+		IPAMClaims: map[string]*ipamclaim.IPAMClaim{"held": {ObjectMeta: metav1.ObjectMeta{Name: "held"}, Spec: ipamclaim.Spec{Network: "lan"}, Status: ipamclaim.Status{IPs: []string{"10.1.0.3/24"}}}},
+	}}
 	for name, config := range map[string]string{
 		"lan":     `"master": "ens1", "ipam": {"type": "spiderpool"}`,
 		"san":     `"plugins": [{"type": "ifacer"}, {"bridge": "br0", "vlan": 7, "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["both"]}}]`,
 		"fixed":   `"ipam": {"type": "spiderpool", "addresses": [{"address": "10.1.0.4/24"}]}`,
 		"foreign": `"ipam": {"type": "whereabouts"}`,
 	} {
-		in.Networks["kube-system/"+name] = affinity.ParseNetwork("kube-system/"+name, fmt.Sprintf(`{"name": %q, %s}`, name, config))
+		in.Networks["kube-system/"+name], _ = forecast.ParseNetwork("kube-system/"+name, fmt.Sprintf(`{"name": %q, %s}`, name, config))
 	}
 	return in
 }
@@ -173,7 +174,7 @@ func TestPodGoesWhereItsAddressWorks(t *testing.T) {
 		{name: "it switches pools", annotations: inLAN + pools("rack-b") + required, metadata: ofSet, kept: keptInA, allowed: "b1",
 			change: func(in *affinity.Inputs) { in.Settings.PoolChange = "switch" }},
 		{name: "its pool is deleted", annotations: inLAN + pools("rack-b") + required, metadata: ofSet, kept: keptInA, allowed: everyNode,
-			change: func(in *affinity.Inputs) { delete(in.Pools.(why.PoolsByName), "rack-a") }},
+			change: func(in *affinity.Inputs) { delete(in.Pools.(forecast.PoolsByName), "rack-a") }},
 		{name: "it is lost with its network", annotations: inSAN, metadata: ofMachine, kept: keptInA, allowed: "a2 b1"},
 		{name: "it follows its network", annotations: secondary + "kube-system/lan", metadata: ofMachine, kept: keptInA, allowed: "a1 a2"},
 		{name: "its network is a file on the nodes", annotations: pools("rack-b") + required, metadata: ofSet, kept: keptInA, allowed: "a1 a2"},
@@ -222,7 +223,7 @@ func randomRequirement(r *rand.Rand) string {
 
 // randomCluster returns six pools with random limits, and a pod with two interfaces.
 func randomCluster(t *testing.T, r *rand.Rand, in *affinity.Inputs) *corev1.Pod {
-	all := why.PoolsByName{}
+	all := forecast.PoolsByName{}
 	for n, name := range []string{"p0", "p1", "p2", "both", "s0", "s1"} {
 		spec := fmt.Sprintf("subnet: 10.%d.0.0/24, %s", n, pick(r, "perNode: {prefixLength: 25},", "perNode: {prefixLength: 26},", "", "", "", ""))
 		if name[0] == 's' {

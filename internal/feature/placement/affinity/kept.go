@@ -76,7 +76,7 @@ func (i *podInterface) asHeir() *selection.Heir {
 
 // rateKeptAddress says how well a kept address fits the interface.
 func (i *podInterface) rateKeptAddress(k keptAddress) lease.Match {
-	if i.network.usesOtherIPAM() {
+	if i.network.HasOtherIPAM() {
 		return lease.NoMatch
 	}
 	match := i.asHeir().Judge(k.KeptAddress).Match

@@ -6,11 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/api/meta"
-
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -54,28 +51,11 @@ func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
 	return slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address == addr })
 }
 
-// IsExhausted reports whether the pool's status says that no address is left for another pod. A pool that offers
-// no address at all lacks the condition, and an automatic pool grows for its next pod.
-func (p PoolsByName) IsExhausted(name string) bool {
-	pool, ok := p[name]
-	if !ok {
-		return false
-	}
-	isZero := func(count *int64) bool { return count != nil && *count == 0 }
-	hasNone := isZero(pool.Status.FreeIPCount) && isZero(pool.Status.HeldIPCount) && !application.IsAutomatic(pool)
-	return hasNone || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
-}
-
-func (p PoolsByName) offers(name string, addr netip.Addr) bool {
-	pool, ok := p[name]
-	return ok && pool.Spec.Has(addr)
-}
-
 // SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
 // address now. That happens if a static address that it requests is taken, or if all its pools of one IP
 // version are exhausted. The map holders describes who has each taken address. Record the interface's current
 // addresses first: they may be all that it needs.
-func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, holders map[netip.Addr]string) {
+func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsByName, holders map[netip.Addr]string) {
 	if !a.MayNeedAddresses() {
 		return
 	}
@@ -109,14 +89,14 @@ func (a *InterfacePoolChoice) fail(format string, args ...any) {
 }
 
 // usablePools returns the names of the interface's usable pools of one IP version.
-func (a *InterfacePoolChoice) usablePools(pools PoolsByName, ipVersion int64) []string {
+func (a *InterfacePoolChoice) usablePools(pools forecast.PoolsByName, ipVersion int64) []string {
 	return a.UsablePoolsIfAllExhausted(pools, ipVersion, func(string) bool { return true })
 }
 
 // UsablePoolsIfAllExhausted returns the names of the pools in which the pod waits for a free address. These
 // are the interface's usable pools of one IP version. The result is nil if any of them has an address left,
 // because the pod then need not wait.
-func (a *InterfacePoolChoice) UsablePoolsIfAllExhausted(pools PoolsByName, ipVersion int64, exhausted func(pool string) bool) (names []string) {
+func (a *InterfacePoolChoice) UsablePoolsIfAllExhausted(pools forecast.PoolsByName, ipVersion int64, exhausted func(pool string) bool) (names []string) {
 	for _, p := range a.Pools {
 		if p.Refused != "" || pools[p.Name].Spec.Family() != ipVersion {
 			continue

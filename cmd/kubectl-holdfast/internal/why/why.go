@@ -1,12 +1,11 @@
 // Package why explains which pools a pod may get its addresses from, in which order, and why other pools are
-// refused. It uses package selection, as an agent does, and is a pure function of API objects.
+// refused. It words what package forecast has found, adds who has which address, and is a pure function of API objects.
 package why
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
-	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -17,28 +16,27 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/klog/v2"
 
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 // PoolChoiceInputs holds the objects, other than the pod itself, that decide which pools a pod may use.
 type PoolChoiceInputs struct {
-	Settings AgentSettings
+	Settings forecast.Settings
 	// Keeping says which pods get the addresses of their predecessors.
 	Keeping identity.AddressKeepingRules
-	Pools   PoolsByName
+	Pools   forecast.PoolsByName
 	// Nodes are all nodes on which a pod may run.
 	Nodes []corev1.Node
 	// Namespaces holds the metadata of namespaces by name.
 	Namespaces map[string]*metav1.PartialObjectMetadata
 	// Networks holds the networks by "namespace/name". The key "" is the nodes' default CNI configuration.
-	Networks map[string]NetworkIPAMSettings
-	// NetworkConfigs holds the CNI configuration of each NetworkAttachmentDefinition in Networks.
-	NetworkConfigs map[string]string
+	Networks map[string]forecast.Network
 	// Renumbering says, for each address with a pending request of `kubectl holdfast renumber`, what will happen.
 	Renumbering map[netip.Addr]string
 	// Free holds, by pool name, the number of addresses that any node can lease.
@@ -51,10 +49,10 @@ type PoolChoiceInputs struct {
 	Subnets *subnetview.Cluster
 }
 
-// PodNICsAndIPAMClaims holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
+// PodNICsAndIPAMClaims holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by name.
 type PodNICsAndIPAMClaims struct {
 	NICs       []dranet.NIC
-	IPAMClaims map[string]selection.IPAMClaim
+	IPAMClaims map[string]*ipamclaim.IPAMClaim
 }
 
 // InterfacePoolChoice explains which pools one interface of a pod may use. The explanation applies to the
@@ -105,71 +103,47 @@ type CandidatePool struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// PoolsByName implements [selection.Pools] with a map from name to pool.
-type PoolsByName map[string]*v2beta1.SpiderIPPool
-
-// Get returns a pool by name.
-func (p PoolsByName) Get(name string) (*v2beta1.SpiderIPPool, bool) {
-	pool, ok := p[name]
-	return pool, ok
-}
-
-// List returns all pools.
-func (p PoolsByName) List() []*v2beta1.SpiderIPPool {
-	all := make([]*v2beta1.SpiderIPPool, 0, len(p))
-	for _, pool := range p {
-		all = append(all, pool)
+// Facts returns what decides on the addresses of a pod.
+func (c *PoolChoiceInputs) Facts(pod *corev1.Pod) *forecast.Facts {
+	f := &forecast.Facts{
+		Settings: c.Settings, Keeping: c.Keeping, Sources: feature.PoolSources(), Pools: c.poolsForPod(pod), Reservation: c.Reservation,
+		Namespace: c.Namespaces[pod.Namespace], Networks: c.Networks, IPAMClaims: c.Resources[pod].IPAMClaims,
 	}
-	return all
+	for _, nic := range c.Resources[pod].NICs {
+		if nic.Profile != "" {
+			f.NICs = append(f.NICs, forecast.Attachment{Name: nic.Interface, Network: forecast.Network{Name: dranet.Driver}, Profile: dranet.PoolNamesInProfile(nic.Profile)})
+		}
+	}
+	return f
 }
 
-// Default returns the pools that have spec.default set.
-func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
-	return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
+// IPAMClaimOf returns the name and the addresses of an interface's IPAMClaim, or the zero value.
+func (c *PoolChoiceInputs) IPAMClaimOf(pod *corev1.Pod, ifname string) selection.IPAMClaim {
+	a, _ := c.Facts(pod).AttachmentOf(selection.DecodePod(pod, c.Keeping), ifname) // The interface's explanation has the error.
+	return a.IPAMClaim
 }
 
 // ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
 // times if the result differs between the nodes on which the pod may run.
-func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
-	choices, err := c.PoolChoices(selection.DecodePod(pod, c.Keeping))
-	if err != nil {
-		return nil, err
-	}
-	return slices.Collect(choices), nil
-}
-
-// PoolChoices is [PoolChoiceInputs.ExplainPoolChoices] for a decoded pod. It explains each interface only when the
-// caller asks for it.
-func (c *PoolChoiceInputs) PoolChoices(decoded *selection.Pod) (iter.Seq[InterfacePoolChoice], error) {
-	pod := decoded.Object
+func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) (all []InterfacePoolChoice, err error) {
 	if pod.Spec.HostNetwork {
 		return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
 	}
-	names, err := decoded.Interfaces()
+	facts, decoded, nodes := c.Facts(pod), selection.DecodePod(pod, c.Keeping), c.candidateNodes(pod)
+	names, err := facts.Interfaces(decoded)
 	if err != nil {
 		return nil, err
 	}
-	for _, nic := range c.Resources[pod].NICs {
-		if nic.Profile != "" {
-			names = append(names, nic.Interface)
-		}
+	for _, name := range names {
+		all = append(all, c.explainInterface(facts, decoded, name, nodes)...)
 	}
-	nodes, pools := c.candidateNodes(pod), c.poolsForPod(pod)
-	return func(yield func(InterfacePoolChoice) bool) {
-		for _, name := range names {
-			for _, answer := range c.explainInterface(decoded, name, nodes, pools) {
-				if !yield(answer) {
-					return
-				}
-			}
-		}
-	}, nil
+	return all, nil
 }
 
 // explainInterface returns one explanation for each group of nodes with the same result.
-func (c *PoolChoiceInputs) explainInterface(pod *selection.Pod, name string, nodes []corev1.Node, pools selection.Pools) (answers []InterfacePoolChoice) {
+func (c *PoolChoiceInputs) explainInterface(facts *forecast.Facts, pod *selection.Pod, name string, nodes []corev1.Node) (answers []InterfacePoolChoice) {
 	for i := range nodes {
-		answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i], pools)
+		answer := c.explainForecast(facts.Foresee(pod, name, &nodes[i]))
 		same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
 		if same < 0 {
 			answers = append(answers, answer)
@@ -211,59 +185,32 @@ func sameExplanation(x, y *InterfacePoolChoice) bool {
 	return x.Error == y.Error && x.From == y.From && slices.Equal(x.Pools, y.Pools)
 }
 
-// explainPoolChoiceOnNode explains the choice of pools for an interface, if the pod runs on the node.
-func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
-	pod := decoded.Object
-	in := selection.Input{
-		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools, Sources: feature.PoolSources(),
-		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
-		ClusterNetwork: c.Settings.ClusterNetwork, RoutedNetwork: c.Settings.RoutedNetwork, InstallNamespace: c.Settings.InstallNamespace,
-		IPAMClaim: c.Resources[pod].IPAMClaims[ifname], SwitchesPools: c.Settings.PoolChange == "switch", Reservation: c.Reservation,
-	}
-	if in.Namespace == nil {
-		in.Namespace = &metav1.PartialObjectMetadata{}
-	}
-	network := c.Networks[MultusNetworkOfInterface(decoded, ifname, c.Settings.ClusterNetwork)]
-	for _, nic := range c.Resources[pod].NICs {
-		if nic.Interface == ifname {
-			in.Profile, network = dranet.PoolNamesInProfile(nic.Profile), NetworkIPAMSettings{Name: dranet.Driver}
-		}
-	}
-	network.ApplyTo(&in)
-	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name, masters: network.Masters}
-	if network.Missing {
-		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
+// explainForecast explains the choice of pools for an interface on one node.
+func (c *PoolChoiceInputs) explainForecast(i *forecast.Interface) InterfacePoolChoice {
+	decoded, pod, ifname, selected, err := i.Input.Decoded, i.Input.Pod, i.Input.Interface, i.Selected, i.Err
+	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: i.Network.Name, masters: i.Network.Masters}
+	if answer.Foreign = i.Network.HasOtherIPAM(); answer.Foreign {
+		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(i.Network.Name, "of the nodes"), i.Network.IPAM)
 		return answer
 	}
-	if network.IPAM != "" && network.IPAM != holdfastIPAMType {
-		answer.Foreign = true
-		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(network.Name, "of the nodes"), network.IPAM)
+	if i.IsFinal {
+		c.recordPoolSelectionError(&answer, err)
 		return answer
 	}
-	if answer.Error = network.Invalid; answer.Error != "" {
-		return answer
+	answer.From, answer.input, answer.selected, answer.keeping = selected.From, &i.Input, selected, c.Keeping
+	for _, choice := range selected.Chosen {
+		if selected.IsUnserved(selection.IPVersionOf(choice.Addr)) {
+			continue // The error says why the pod cannot have it.
+		}
+		answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
+		if len(i.Input.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.
+			answer.Asks = append(answer.Asks, choice.Addr)
+		}
 	}
-	err := in.CheckNetwork(c.Settings.SharedNamespaces)
-	if err == nil {
-		var selected selection.SelectedPools
-		if selected, err = selection.SelectByVersion(in); len(selected.Unserved) > 0 {
-			err = selected.Unserved[0].Err
-		}
-		answer.From, answer.input, answer.selected, answer.keeping = selected.From, &in, selected, c.Keeping
-		for _, choice := range selected.Chosen {
-			if selected.IsUnserved(selection.IPVersionOf(choice.Addr)) {
-				continue // The error says why the pod cannot have it.
-			}
-			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
-			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.
-				answer.Asks = append(answer.Asks, choice.Addr)
-			}
-		}
-		for _, pool := range slices.Concat(selected.IPv4, selected.IPv6) {
-			answer.Pools = append(answer.Pools, CandidatePool{Name: pool.Name, Free: c.Free[pool.Name]})
-		}
-		c.addRefusedPools(&answer, selected.Refused)
+	for _, pool := range slices.Concat(selected.IPv4, selected.IPv6) {
+		answer.Pools = append(answer.Pools, CandidatePool{Name: pool.Name, Free: c.Free[pool.Name]})
 	}
+	c.addRefusedPools(&answer, selected.Refused)
 	if errors.Is(err, selection.ErrNoPoolNamed) && c.isUnknownNetworkBesideOthers(decoded, ifname) {
 		answer.Foreign, answer.Error = true, "it is in the cluster's default network, and names no pool"
 		return answer
@@ -276,22 +223,11 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 // isUnknownNetworkBesideOthers reports whether an interface is the first of several, and in a default network
 // whose CNI configuration is unknown. Such a pod usually wants pools only for its other interfaces.
 func (c *PoolChoiceInputs) isUnknownNetworkBesideOthers(pod *selection.Pod, ifname string) bool {
-	if _, isKnown := c.Networks[""]; isKnown || MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork) != "" {
+	if _, isKnown := c.Networks[""]; isKnown || forecast.NetworkOf(pod, ifname, c.Settings.ClusterNetwork) != "" {
 		return false
 	}
 	names, err := pod.Interfaces()
 	return err == nil && len(names)+len(c.Resources[pod.Object].NICs) > 1 && ifname == names[0]
-}
-
-// MultusNetworkOfInterface returns the "namespace/name" of an interface's Multus network, or "" if the
-// interface uses the nodes' default CNI configuration.
-func MultusNetworkOfInterface(pod *selection.Pod, ifname, clusterNetwork string) string {
-	in := selection.Input{Pod: pod.Object, Decoded: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
-	network, err := in.Network()
-	if err != nil {
-		return ""
-	}
-	return network
 }
 
 func (c *PoolChoiceInputs) addRefusedPools(a *InterfacePoolChoice, refused []selection.PoolRefusal) {

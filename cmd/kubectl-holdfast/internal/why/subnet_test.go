@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -26,7 +27,7 @@ func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[s
 		Demand: subnetdemand.Demand{Replicas: replicas},
 	}
 	stored.Request, stored.Err = application.ParseRequest(annotations)
-	c := &PoolChoiceInputs{Settings: DefaultAgentSettings(), Pools: PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{}}
+	c := &PoolChoiceInputs{Settings: forecast.DefaultSettings(), Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{}}
 	c.Keeping = identity.NewRules(true, true, nil)
 	c.Subnets = &subnetview.Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true}, Pools: c.Pools,
@@ -92,7 +93,7 @@ func TestPodThatCannotHaveAnAutomaticPoolLearnsWhy(t *testing.T) {
 // The controller counts waiting pods by these calls, with settings that say nothing about subnets.
 func TestPodOfADeploymentWaitsInItsAutomaticPool(t *testing.T) {
 	c, w := workloadInSubnet("apps/v1", "Deployment", 5, map[string]string{})
-	c.Subnets, c.Settings = nil, AgentSettings{EnableIPv4: true}
+	c.Subnets, c.Settings = nil, forecast.Settings{EnableIPv4: true}
 	pod := w.Pods[0]
 	pod.Labels, pod.OwnerReferences[0].Kind, pod.OwnerReferences[0].Name = map[string]string{"pod-template-hash": "7d9"}, "ReplicaSet", "web-7d9"
 	choices, err := c.ExplainPoolChoices(pod)

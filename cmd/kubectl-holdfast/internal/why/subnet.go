@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
@@ -29,7 +30,7 @@ type AutomaticPool struct {
 // poolsOfPod holds all pools, and the candidates for the automatic pools of one pod. It implements
 // [selection.ApplicationIndex], so that the pools are searched once for a pod, and not once for each node.
 type poolsOfPod struct {
-	PoolsByName
+	forecast.PoolsByName
 	automatic []*v2beta1.SpiderIPPool
 }
 

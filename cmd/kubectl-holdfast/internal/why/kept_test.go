@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
@@ -21,8 +22,8 @@ func keptInFullRacks(annotations map[string]string, kept ...string) (*PoolChoice
 	w := &Workload{Kind: "StatefulSet", Namespace: "shop", Name: "db", Replicas: 1, Existing: map[string][]CurrentAddress{}}
 	w.SetPodsFromTemplate("apps/v1", &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
 	c := &PoolChoiceInputs{
-		Settings: DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil),
-		Pools: PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{},
+		Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil),
+		Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{},
 	}
 	addrs := map[string]netip.Addr{}
 	for i, name := range []string{"a", "b", "c"} {

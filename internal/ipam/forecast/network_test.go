@@ -1,4 +1,4 @@
-package why
+package forecast
 
 import (
 	"slices"
@@ -8,15 +8,15 @@ import (
 func TestNetworkTellsItsPools(t *testing.T) {
 	for name, test := range map[string]struct {
 		text string
-		want NetworkIPAMSettings
+		want Network
 	}{
 		"a list": {
 			`{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["a"]}},{"type":"coordinator"}]}`,
-			NetworkIPAMSettings{IPAM: "spiderpool", IPv4: []string{"a"}},
+			Network{IPAM: "spiderpool", IPv4: []string{"a"}},
 		},
-		"one plugin":         {`{"type":"bridge","ipam":{"type":"host-local"}}`, NetworkIPAMSettings{IPAM: "host-local"}},
-		"no addresses":       {`{"plugins":[{"type":"macvlan"}]}`, NetworkIPAMSettings{IPAM: "none"}},
-		"a file on the node": {"", NetworkIPAMSettings{}},
+		"one plugin":         {`{"type":"bridge","ipam":{"type":"host-local"}}`, Network{IPAM: "host-local"}},
+		"no addresses":       {`{"plugins":[{"type":"macvlan"}]}`, Network{IPAM: "none"}},
+		"a file on the node": {"", Network{}},
 	} {
 		got, err := ParseNetwork("", test.text)
 		if err != nil || got.IPAM != test.want.IPAM || !slices.Equal(got.IPv4, test.want.IPv4) {

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -112,7 +113,7 @@ func (p *Plan) keepsAddress(row *plannedInterface, a CurrentAddress) bool {
 		return row.judgeOnNode(a, nil).Match != lease.NoMatch // To try each node for each replica would take too long.
 	case a.Kept != nil && row.inherits():
 		return row.judgeKeptAddress(a).Match != lease.NoMatch
-	case a.Kept != nil && !(row.frees(a) && p.inputs.Pools.offers(a.Pool, a.Addr)):
+	case a.Kept != nil && !(row.frees(a) && p.inputs.Pools[a.Pool] != nil && p.inputs.Pools[a.Pool].Spec.Has(a.Addr)):
 		return false
 	case a.Interface != row.Name, asksForAnother:
 		return false
@@ -129,7 +130,7 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 		for _, row := range rows {
 			pools := row.usablePools(p.inputs.Pools, version)
 			isStatic := slices.ContainsFunc(row.Asks, func(a netip.Addr) bool { return selection.IPVersionOf(a) == version })
-			if row.Error != "" || len(pools) == 0 || isStatic || p.hasIPAMClaimAddresses(row) {
+			if row.Error != "" || len(pools) == 0 || isStatic || len(row.input.IPAMClaim.IPs) > 0 {
 				continue
 			}
 			d := byInterface[row.Name]
@@ -149,10 +150,6 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 			}
 		}
 	}
-}
-
-func (p *Plan) hasIPAMClaimAddresses(row *plannedInterface) bool {
-	return len(p.inputs.Resources[row.workload.Pods[0]].IPAMClaims[row.Name].IPs) > 0
 }
 
 // rowsByStaticAddress returns, for each static address, the interfaces that ask for it.
@@ -295,7 +292,7 @@ func (p *Plan) judgeDemands(left map[string]int64) {
 func (c *PoolChoiceInputs) JudgeUnusedNetworks(names []string, explained []InterfacePoolChoice) (faults []InterfacePoolChoice) {
 	for _, name := range names {
 		n := c.Networks[name]
-		if n.IPAM != holdfastIPAMType || slices.ContainsFunc(explained, func(a InterfacePoolChoice) bool { return a.Network == name }) {
+		if n.IPAM != forecast.OwnIPAM || slices.ContainsFunc(explained, func(a InterfacePoolChoice) bool { return a.Network == name }) {
 			continue
 		}
 		fault := n.Invalid
