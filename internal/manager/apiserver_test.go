@@ -189,6 +189,7 @@ func TestControllers(t *testing.T) {
 		{"SubnetOfSpiderpoolLosesItsFinalizerAndGetsDefaults", subnetOfSpiderpool},
 		{"PoolStatusFollowsEndpointsAndPins", poolStatus},
 		{"AddressesThatPodsHadBeforeAreTheirs", inUseBefore},
+		{"ConflictsFromBeforeAreNamedUntilTheyEnd", conflictsFromBefore},
 		{"PoolIsScarceWhileEverythingIsLeased", scarcePool},
 		{"DeletedPoolIsHadBackWithItsPods", deletedPool},
 		{"DeletedPoolStaysUntilItsLastPodHasGone", stayingPool},

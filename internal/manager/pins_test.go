@@ -49,3 +49,32 @@ func inUseBefore(t *testing.T, s *server) {
 	s.deletePod(t, "old")
 	s.poolSays(t, "settled", 4, 0, "")
 }
+
+// conflictsFromBefore applies a pool whose addresses another IPAM has given to several pods.
+func conflictsFromBefore(t *testing.T, s *server) {
+	for name, addr := range map[string]string{"a": "10.22.0.3", "b": "10.22.0.3", "c": "10.22.0.3", "router": "10.22.0.1", "alone": "10.22.0.4"} {
+		p := s.pod(t, name, worker)
+		p.Status.Phase, p.Status.PodIP, p.Status.PodIPs = corev1.PodRunning, addr, []corev1.PodIP{{IP: addr}}
+		apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), p, metav1.UpdateOptions{}))
+	}
+	s.pool(t, "twice", v2beta1.IPPoolSpec{Subnet: "10.22.0.0/16", Gateway: "10.22.0.1", IPs: []string{"10.22.0.2-10.22.0.4"}})
+	says := func(want string) {
+		t.Helper()
+		apitest.Eventually(t, func() string {
+			pool := apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Get(t.Context(), "twice", metav1.GetOptions{}))
+			if c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed); c == nil || !strings.HasSuffix(c.Message, want) {
+				return fmt.Sprintf("the condition is %+v, want it to end with %q", c, want)
+			}
+			return ""
+		})
+	}
+	says(": 10.22.0.1 is held by default/router eth0 on worker-1, the gateway of pool twice; " +
+		"10.22.0.3 is held by default/a eth0 on worker-1, default/b eth0 on worker-1, default/c eth0 on worker-1")
+	s.deletePod(t, "router")
+	s.deletePod(t, "b")
+	says(": 10.22.0.3 is held by default/a eth0 on worker-1, default/c eth0 on worker-1")
+	s.first.end(t)
+	s.deletePod(t, "c")
+	s.contend(t, "second")
+	says("10.22.0.3 by default/a, 10.22.0.4 by default/alone")
+}

@@ -147,6 +147,7 @@ func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.Coordinators},
 		Begin: r.addEventHandlers,
 		Work: append(r.queue.Workers(concurrentPools, t.Log, r.reconcile),
+			reconcile.Every(conflictReviewInterval, "review conflicts", r.reviewConflicts),
 			reconcile.Every(waitingPodCountInterval, "count waiting pods", r.updateWaitingPodCounts)),
 	}
 }

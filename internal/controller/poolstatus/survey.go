@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 )
 
 // dueSurvey is a version of a pool, and the time after which a listing of pods must begin to serve its survey.
@@ -19,7 +20,24 @@ func (r *reconciler) surveyExistingPodAddresses(ctx context.Context, pool *v2bet
 	if _, invalid := r.poolAddresses(pool); invalid != nil || r.Surveyor.IsSurveyed(pool) {
 		return nil
 	}
-	return r.Surveyor.SurveyPool(ctx, pool, r.surveyDueSince(pool))
+	return r.Surveyor.SurveyPool(ctx, pool, r.surveyDueSince(pool), r.Nodes.All()...)
+}
+
+// conflictReviewInterval is how often the conflicts that a survey has found are looked at again.
+const conflictReviewInterval = 30 * time.Second
+
+// reviewConflicts takes the conflicts that have ended out of the pools' condition Surveyed.
+func (r *reconciler) reviewConflicts(ctx context.Context) {
+	for _, pool := range r.Pools.All() {
+		if !survey.NamesConflicts(pool) {
+			continue
+		}
+		if changed, err := r.Surveyor.ReviewConflicts(ctx, pool, r.Nodes.All()); changed {
+			r.enqueue(pool.Name)
+		} else if err != nil && ctx.Err() == nil {
+			r.Log.Warn("look for the end of conflicts from before a pool's first use", "err", err)
+		}
+	}
 }
 
 // surveyDueSince returns when a pool's spec was first seen, by the event handler or by a worker. Before the pool's

@@ -20,6 +20,8 @@ import (
 // Pod holds the facts about a pod that matter for its addresses.
 type Pod struct {
 	Namespace, Name, UID, Node string
+	// Machine is the name of the virtual machine that the pod runs, or empty.
+	Machine string
 	// Addresses lists the addresses in the pod's status and in Multus' network-status annotation.
 	Addresses []lease.EndpointAddress
 	// Reported is the number of leading elements of Addresses that the kubelet has reported. The others come
@@ -45,6 +47,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	}
 	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: cluster.HasSandbox(p)}
 	of.AwaitsSubnet = identity.IsRestored(p) && !cluster.HadSandbox(p) && application.SubnetAnnotationKey(p.Annotations) != ""
+	of.Machine, _ = identity.VirtualMachineNameOf(p)
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)
 	requested := max(len(interfaces), 1)

@@ -8,6 +8,8 @@
 // removed when its pod ends (package pins of the controller). An endpoint from an export or a backup gets
 // the addresses that no pod uses (awaited.go). [lease.Block.Grant] writes all these pins, and those of IPAMClaims.
 //
+// The survey also names the conflicts that it finds, until they end (conflicts.go).
+//
 // A survey sees only what the API server knows, so it does not find external hosts.
 package survey
 
@@ -34,6 +36,7 @@ type AddressUsageSnapshot struct {
 	// used has the addresses of evidence, in ascending order.
 	used      []netip.Addr
 	podsByUID map[string]holder.Pod
+	users     *AddressUsers
 	// awaited holds the addresses of the endpoints that await their first pod.
 	awaited []Request
 }
@@ -50,7 +53,7 @@ func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lea
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(e))
 		s.awaited = append(s.awaited, RequestsOfEndpoint(&e)...)
 	}
-	s.evidence = holder.Find(records, holder.PolicyForFirstPoolUse(rules))
+	s.evidence, s.users = holder.Find(records, holder.PolicyForFirstPoolUse(rules)), FindUsers(pods, records.Endpoints)
 	for addr := range s.evidence.Holders() {
 		s.used = append(s.used, addr)
 	}

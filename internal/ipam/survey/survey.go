@@ -44,6 +44,8 @@ type surveyedPoolSummary struct {
 	uid        types.UID
 	generation int64
 	summary    string
+	// conflicts are those that still lasted at the last review.
+	conflicts []Conflict
 }
 
 // New returns a Surveyor for the controller. rules decides which pod names and virtual machines keep their
@@ -71,7 +73,7 @@ func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	if c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration >= pool.Generation {
 		return true
 	}
-	_, ok := s.UsedAddressSummary(pool)
+	_, ok := s.resultOf(pool)
 	return ok
 }
 
@@ -102,10 +104,18 @@ func (s *Surveyor) NeedsNoFirstSurvey(pool *v2beta1.SpiderIPPool) bool {
 // UsedAddressSummary returns a message about the addresses that this Surveyor found in use in the pool. ok is
 // false unless it has surveyed the pool's current generation.
 func (s *Surveyor) UsedAddressSummary(pool *v2beta1.SpiderIPPool) (summary string, ok bool) {
+	r, ok := s.resultOf(pool)
+	return r.summary + describeConflicts(r.conflicts), ok
+}
+
+// resultOf returns this Surveyor's result for the current generation of a pool.
+func (s *Surveyor) resultOf(pool *v2beta1.SpiderIPPool) (_ surveyedPoolSummary, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, ok := s.results[pool.Name]
-	return r.summary, ok && r.uid == pool.UID && r.generation == pool.Generation
+	if r, ok := s.results[pool.Name]; ok && r.uid == pool.UID && r.generation == pool.Generation {
+		return r, true
+	}
+	return surveyedPoolSummary{}, false
 }
 
 // ForgetPool drops the stored survey result of a deleted pool.
@@ -118,7 +128,8 @@ func (s *Surveyor) ForgetPool(pool string) {
 
 // SurveyPool finds the pool's addresses that pods already use, and pins them. seen is when the caller first
 // saw the pool with its current addresses. A listing of the cluster's pods that began after seen is reused.
-func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time) error {
+// A pod with the address of one of the nodes is a conflict.
+func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time, nodes ...*corev1.Node) error {
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", pool.Name, err)
@@ -144,6 +155,10 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 	if err == nil {
 		requests, err = survey.allowedRequests(ctx, addrs, &access)
 	}
+	var conflicts []Conflict
+	if err == nil && !s.pinUnleasedOnly { // Only the controller writes conditions.
+		conflicts, err = survey.users.conflictsOfPool(ctx, pool, nodes, &access)
+	}
 	if err == nil {
 		addAwaitedAddresses(holders, requests)
 		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAllUsedAddresses(ctx, s.cluster)
@@ -154,28 +169,38 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
+	s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders), conflicts: conflicts}
 	return nil
 }
 
 // runSurvey lists all pods and endpoints, and builds a survey from them.
 func (s *Surveyor) runSurvey(ctx context.Context) (*AddressUsageSnapshot, error) {
 	began := time.Now()
-	pods, err := ListPods(ctx, s.cluster, metav1.NamespaceAll)
+	pods, endpoints, err := s.listPodsAndEndpoints(ctx, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
-	var endpoints []lease.Endpoint
-	err = kube.ForEachListed(ctx, s.cluster.Kinds().Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{}, func(stored *v2beta1.SpiderEndpoint) {
-		// An invalid endpoint is skipped, as it is by a pod's next CNI ADD.
-		if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
-			endpoints = append(endpoints, e)
-		}
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list all endpoints: %w", err)
-	}
 	return newAddressUsageSnapshot(began, pods, endpoints, s.rules), nil
+}
+
+func (s *Surveyor) listPodsAndEndpoints(ctx context.Context, namespaces ...string) (pods []holder.Pod, endpoints []lease.Endpoint, _ error) {
+	for _, namespace := range namespaces {
+		more, err := ListPods(ctx, s.cluster, namespace)
+		if err != nil {
+			return nil, nil, err
+		}
+		pods = append(pods, more...)
+		err = kube.ForEachListed(ctx, s.cluster.Kinds().Endpoints(namespace).List, metav1.ListOptions{}, func(stored *v2beta1.SpiderEndpoint) {
+			// An invalid endpoint is skipped, as it is by a pod's next CNI ADD.
+			if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
+				endpoints = append(endpoints, e)
+			}
+		})
+		if err != nil {
+			return nil, nil, fmt.Errorf("list endpoints: %w", err)
+		}
+	}
+	return pods, endpoints, nil
 }
 
 // ListPods returns the pods of a namespace that may have addresses.
