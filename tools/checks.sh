@@ -30,7 +30,7 @@ forbid() {
   done
 }
 
-# The tree of imports (CONTRIBUTING.md).
+# The tree of imports (ARCHITECTURE.md).
 check_imports() {
   local kubernetes='^(k8s\.io|sigs\.k8s\.io)/'
   forbid ./cni/... "$kubernetes|^$MODULE/(lease|crds|agent)(/|$)" 'the plugins start for every pod, and know only the socket'
