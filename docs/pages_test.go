@@ -99,7 +99,8 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 			t.Errorf("%s links to %s, and there is no such heading", from, link)
 		}
 	}
-	for _, page := range append(manual(t), "../CHANGELOG.md", "../CONTRIBUTING.md", "../SECURITY.md", "../bench/README.md", "../examples/README.md") {
+	for _, page := range append(manual(t), "../CHANGELOG.md", "../ARCHITECTURE.md", "../CONTRIBUTING.md", "../TESTING.md", "../SECURITY.md", "../kind/README.md",
+		"../bench/README.md", "../examples/README.md") {
 		for _, link := range regexp.MustCompile(`\]\(([^):]+)\)`).FindAllStringSubmatch(read(t, page), -1) {
 			follow(page, link[1])
 		}
@@ -113,10 +114,18 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 func TestCommandsNameTheNewestVersionOfTheChangelog(t *testing.T) {
 	newest := regexp.MustCompile(`(?m)^## (.*)$`).FindStringSubmatch(read(t, "../CHANGELOG.md"))[1]
 	var pages string
-	for _, page := range append(manual(t), "../CONTRIBUTING.md", "../kind/test/reader_test.go") {
+	for _, page := range append(manual(t), "../CONTRIBUTING.md", "../TESTING.md", "../kind/test/reader_test.go") {
 		pages += read(t, page)
 	}
 	if named := all(t, `(?:VERSION=|-version |holdfast-)(\d+\.\d+\.\d+)`, pages); !slices.Equal(named, []string{newest}) {
 		t.Errorf("the pages name the versions %v, and the newest is %s", named, newest)
+	}
+}
+
+// The README's output comes from this file, which the tests on a cluster apply.
+func TestREADMEShowsTheManifestOfItsExample(t *testing.T) {
+	_, manifest, _ := strings.Cut(read(t, "../examples/lan.yaml"), "\n")
+	if !strings.Contains(read(t, "../README.md"), "```yaml\n"+manifest+"```") {
+		t.Error("the README's manifest differs from examples/lan.yaml")
 	}
 }
