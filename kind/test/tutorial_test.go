@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The demo's cluster stays. The second pass has the annotation for eth0, and the least rights.
+// The demo's cluster stays. The second pass has the annotation for net1, and the least rights.
 func TestManualsTutorialWorksFromACheckout(t *testing.T) {
 	r := newReader(t, tutorial)
 	var err error
@@ -18,7 +18,9 @@ func TestManualsTutorialWorksFromACheckout(t *testing.T) {
 	r.env = append(os.Environ(), "MAKEFLAGS=", "KUBECONFIG=")
 	printed := strings.Fields(r.run("unset -f make\n" + r.next(tutorial, "On the demo's cluster", "") + "\necho KUBECONFIG=$KUBECONFIG PATH=$PATH"))
 	r.env = append(r.env, printed[len(printed)-2:]...)
-	r.followsTutorial()
+	if ifname := r.followsTutorial(); ifname != "eth0" {
+		t.Errorf("the LAN is on %s, where a firewall does not see the pod's address", ifname)
+	}
 
 	page, err := os.ReadFile(filepath.Join(r.dir, tutorial))
 	r.must(err)
@@ -29,7 +31,7 @@ func TestManualsTutorialWorksFromACheckout(t *testing.T) {
 	r.read(tutorial, strings.ReplaceAll(string(page), choice[1], choice[2]))
 	t.Cleanup(func() { r.run("helm rollback holdfast --namespace kube-system --wait") })
 	r.run("helm upgrade holdfast charts/holdfast --namespace kube-system --reset-then-reuse-values -f charts/holdfast/least-rights.yaml --wait")
-	if ifname := r.followsTutorial(); ifname != "eth0" {
+	if ifname := r.followsTutorial(); ifname != "net1" {
 		t.Errorf("with %s, the LAN is on %s", choice[2], ifname)
 	}
 }
@@ -46,9 +48,9 @@ func (r *reader) followsTutorial() string {
 	// addressOfFirstPod returns the address of shop-0 on the LAN, its interface and its node.
 	addressOfFirstPod := func(table string) []string {
 		r.Helper()
-		row := regexp.MustCompile(`(?m)^(10\.6\.175\.\d+) +shop +assigned +default/shop-0 +(\S+) +(\S+)`).FindStringSubmatch(table)
+		row := regexp.MustCompile(`(?m)^(10\.6\.175\.5) +shop +assigned +default/shop-0 +(\S+) +(\S+)`).FindStringSubmatch(table)
 		if row == nil {
-			r.Fatal("shop-0 has no address of the pool")
+			r.Fatal("shop-0 lacks the address that it has asked for")
 		}
 		return row[1:]
 	}
@@ -60,7 +62,11 @@ func (r *reader) followsTutorial() string {
 		r.Errorf("shop-0 had %v and has %v, want the same address on another node", before, after)
 	}
 	r.run("kubectl exec shop-1 -- curl -sS --retry 3 --max-time 5 " + after[0] + " | grep nginx")
+	billing := regexp.MustCompile(`(?m)^10\.6\.175\.10 +shop +assigned +default/billing-`)
+	if !billing.MatchString(types("7. Give a Deployment one fixed address")) {
+		r.Error("the Deployment's second pod lacks its address")
+	}
 	r.run("kubectl holdfast check")
-	types("7. Clean up")
+	types("8. Clean up")
 	return after[1]
 }
