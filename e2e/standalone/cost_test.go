@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// limit is a row of the table of requests in docs/performance.md: the most requests that a pod
+// limit is a row of the table of requests in bench/README.md: the most requests that a pod
 // start may cost, those made ahead of ADD included.
 type limit struct {
 	name string
