@@ -2,6 +2,7 @@ package feature
 
 import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
@@ -12,5 +13,12 @@ func PoolSources() []selection.Source {
 	return []selection.Source{
 		dranet.PoolsOfProfile,
 		subnetdemand.AutomaticPools,
+	}
+}
+
+// Replacers lists the features that take a kept address away, for whoever has to foresee that before the CNI ADD.
+func Replacers() []selection.Replacer {
+	return []selection.Replacer{
+		renumber.Replace,
 	}
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
@@ -209,7 +208,7 @@ func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, n
 		}
 		if e, ok := r.caches.Endpoints.Get(p.Namespace + "/" + p.Name); ok && e.Record.PodUID == string(p.UID) {
 			for _, a := range e.Record.Addresses {
-				if nic := (attachment{a.Interface, dranet.Driver}); dra.IsInterface(a.Interface) && !slices.Contains(underlay, nic) {
+				if nic := (attachment{a.Interface, dra.Driver}); dra.IsInterface(a.Interface) && !slices.Contains(underlay, nic) {
 					underlay = append(underlay, nic)
 				}
 			}

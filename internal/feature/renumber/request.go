@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -88,4 +89,22 @@ func RequestsIn(pool *v2beta1.SpiderIPPool) (requests []Request) {
 	}
 	slices.SortFunc(requests, func(x, y Request) int { return x.Address.Compare(y.Address) })
 	return requests
+}
+
+// Replace is the [selection.Replacer] of the requests in the pools.
+func Replace(in *selection.Input, kept []netip.Addr) (replaced []netip.Addr) {
+	pod := in.Decoded
+	if pod.IsMigrationTarget { // A migrating guest cannot change its address.
+		return nil
+	}
+	for _, pool := range in.Pools.List() {
+		for _, r := range RequestsIn(pool) {
+			isForPod := r.Namespace == pod.Object.Namespace && r.Name == pod.Identity.Name && r.Kind == pod.Identity.Kind
+			if isForPod && slices.Contains(kept, r.Address) && !slices.Contains(replaced, r.Address) {
+				replaced = append(replaced, r.Address)
+				in.OverridePool(r.Address, r.Pool)
+			}
+		}
+	}
+	return replaced
 }

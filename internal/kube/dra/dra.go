@@ -14,6 +14,8 @@ import (
 )
 
 const (
+	// Driver is the name of DRANET in ResourceClaims. It is stored as the network of each NIC.
+	Driver = "dra.net"
 	// InterfaceNamePrefix starts the made-up interface name under which Holdfast records a NIC.
 	// It cannot collide with a real interface name, which never contains a colon.
 	InterfaceNamePrefix = "dra:"

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
@@ -111,7 +112,7 @@ func (c *PoolChoiceInputs) Facts(pod *corev1.Pod) *forecast.Facts {
 	}
 	for _, nic := range c.Resources[pod].NICs {
 		if nic.Profile != "" {
-			f.NICs = append(f.NICs, forecast.Attachment{Name: nic.Interface, Network: forecast.Network{Name: dranet.Driver}, Profile: dranet.PoolNamesInProfile(nic.Profile)})
+			f.NICs = append(f.NICs, forecast.Attachment{Name: nic.Interface, Network: forecast.Network{Name: dra.Driver}, Profile: dranet.PoolNamesInProfile(nic.Profile)})
 		}
 	}
 	return f

@@ -57,7 +57,7 @@ func distributeKeptAddresses(kept []keptAddress, interfaces []*podInterface) {
 		if i.replacesKeptAddresses() {
 			i.kept = nil
 		}
-		i.applyRenumberRequests()
+		i.dropReplacedAddresses()
 	}
 }
 

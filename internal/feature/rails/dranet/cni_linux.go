@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 
 // RequestedPoolNames returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
 func RequestedPoolNames(q *cni.AddRequest) []string {
-	if profile, ok := strings.CutPrefix(q.Network, Driver+"/"); ok {
+	if profile, ok := strings.CutPrefix(q.Network, dra.Driver+"/"); ok {
 		return PoolNamesInProfile(profile)
 	}
 	return nil
@@ -47,7 +48,7 @@ func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 		return nil, fmt.Errorf("the device with link %q and PCI address %q is not allocated to the claim under any of the names %q: "+
 			"use a version of DRANET that names its devices as 1.5 does", r.Device.LinkName, r.Device.PCIAddress, r.Device.possibleDeviceNames())
 	}
-	q := &cni.AddRequest{Network: Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
+	q := &cni.AddRequest{Network: dra.Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
 		ContainerID: string(r.Claim.Metadata.UID) + "/" + nic.Device, Interface: nic.Interface,
 		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID},
 	}}

@@ -20,9 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Driver is DRANET's driver name in ResourceClaims.
-const Driver = "dra.net"
-
 // ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
 // ReleaseProfileConfig, which sends only its UID.
 type ProfileRequest struct {
@@ -99,7 +96,7 @@ func (c *ResourceClaim) NICs() (nics []NIC) {
 	name := cmp.Or(c.Metadata.Annotations["resource.kubernetes.io/pod-claim-name"], c.Metadata.Name)
 	allocated, seen := &c.Status.Allocation.Devices, map[string]int{}
 	for _, r := range allocated.Results {
-		if r.Driver == Driver {
+		if r.Driver == dra.Driver {
 			nics = append(nics, NIC{dra.InterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
 			seen[r.Request]++
 		}
@@ -115,7 +112,7 @@ func (c *ResourceClaim) NICs() (nics []NIC) {
 func (d *ResourceClaimDevices) profileForRequest(request string) string {
 	for _, c := range d.Config {
 		applies := len(c.Requests) == 0 || slices.Contains(c.Requests, request)
-		if c.Opaque.Driver == Driver && applies {
+		if c.Opaque.Driver == dra.Driver && applies {
 			// The field is untyped because other drivers have other parameters.
 			profile, _ := c.Opaque.Parameters.Profile.(string)
 			return profile
