@@ -10,8 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/internal/agent"
-	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -136,9 +134,9 @@ func (h *sim) deleteClaim(m *simMachine) {
 }
 
 func (h *sim) writeClaims(n *simNode) {
-	if n.agent != nil && n.agent.started {
-		h.alone(n, "status of claims", func(ctx context.Context, a *simAgent) error {
-			agent.Find[*machines.Feature](a.Features).WriteDueStatuses(ctx)
+	if feature := n.machines(); feature != nil {
+		h.alone(n, "status of claims", func(ctx context.Context, _ *simAgent) error {
+			feature.WriteDueStatuses(ctx)
 			return nil
 		}, nil)
 	}

@@ -244,9 +244,9 @@ func (h *sim) endMigration(m *simMachine) {
 }
 
 func (h *sim) takeBack(n *simNode) {
-	if n.agent != nil && n.agent.started {
-		h.alone(n, "take back", func(ctx context.Context, a *simAgent) error {
-			return agent.Find[*machines.Feature](a.Features).ReclaimAfterFailedMigration(ctx)
+	if feature := n.machines(); feature != nil {
+		h.alone(n, "take back", func(ctx context.Context, _ *simAgent) error {
+			return feature.ReclaimAfterFailedMigration(ctx)
 		}, nil)
 	}
 }
@@ -354,4 +354,12 @@ func (h *sim) restartMachineOn(node string, m *simMachine) {
 	h.deletePod(h.livePods(m)[0])
 	h.startMachine(m)
 	h.runOn(node, h.livePods(m)...)
+}
+
+// machines returns that feature of the node's agent, or nil if no agent has started.
+func (n *simNode) machines() *machines.Feature {
+	if n.agent == nil || !n.agent.started {
+		return nil
+	}
+	return agent.Find[*machines.Feature](n.agent.Features)
 }
