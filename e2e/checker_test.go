@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 // The checker that finds nothing in every other scenario finds something

@@ -68,7 +68,7 @@ func TestCardsHaveOneAddressEachWhileProgramsAreKilled(t *testing.T) {
 	s.installDRANET("unix://" + dranetSocket)
 	s.timeAnswers(pool)
 	got := s.runCardJob(pool, "holdfast-agent", func(ctx context.Context) (held int, err error) {
-		for _, node := range checker.Gather(ctx, s.cluster).Nodes {
+		for _, node := range checker.Gather(ctx, s.cluster).Hosts {
 			if node.Journal == nil {
 				return 0, fmt.Errorf("the agent of %s does not answer", node.Name)
 			}

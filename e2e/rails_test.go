@@ -56,7 +56,7 @@ func (s *scenario) dranetValues() string {
 // cards returns the addresses on the cards of the scenario's pods, as the kernel has them.
 func (s *scenario) cards() map[string][]netip.Addr {
 	all := map[string][]netip.Addr{}
-	for _, node := range checker.Gather(s.ctx, s.cluster).Nodes {
+	for _, node := range checker.Gather(s.ctx, s.cluster).Hosts {
 		for _, ns := range node.Namespaces {
 			for _, a := range ns.Addresses {
 				if strings.HasPrefix(a.Interface, "rail") {

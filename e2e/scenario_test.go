@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/base/panics"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 // How long things may take on two cores: pods to start, and status to follow.

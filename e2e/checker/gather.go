@@ -11,138 +11,65 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 // Gather collects the records of every source. audit.Snapshot.Unseen lists the
 // records that it cannot read or parse.
 func Gather(ctx context.Context, c *cluster.Cluster) audit.Snapshot {
-	g := gatherer{cluster: c}
-	g.nodes(ctx)
-	g.pods(ctx)
-	g.statefulSets(ctx)
-	g.endpoints(ctx)
-	g.pools(ctx)
-	g.blocks(ctx)
-	g.settings(ctx)
-	return g.snapshot
-}
-
-type gatherer struct {
-	cluster  *cluster.Cluster
-	snapshot audit.Snapshot
-}
-
-func (g *gatherer) unseen(what string, err error) {
-	g.snapshot.Unseen = append(g.snapshot.Unseen, fmt.Sprintf("%s: %v", what, err))
-}
-
-// missing records that a list could not be read. The audit skips the rules that need the list.
-func (g *gatherer) missing(list audit.ResourceKindSet, what string, err error) {
-	g.snapshot.Missing |= list
-	g.unseen(what, err)
-}
-
-func (g *gatherer) nodes(ctx context.Context) {
-	list, err := g.cluster.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		g.missing(audit.KindNodes, "nodes", err)
-		return
-	}
-	g.snapshot.Nodes = make([]audit.Node, len(list.Items))
-	errs := make([]error, len(list.Items))
+	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	hosts, errs := make([]audit.Host, len(nodes.Items)), make([]error, len(nodes.Items))
 	var asked sync.WaitGroup
-	for i := range list.Items {
-		asked.Go(func() { g.snapshot.Nodes[i], errs[i] = hearNode(ctx, g.cluster, &list.Items[i]) })
+	for i := range nodes.Items {
+		asked.Go(func() { hosts[i], errs[i] = hearNode(ctx, c, &nodes.Items[i]) })
 	}
 	asked.Wait()
+	s := GatherObjects(ctx, c)
+	if isSeen(&s, "nodes", err) {
+		s.Hosts = hosts
+	}
 	for i, err := range errs {
-		if err != nil {
-			g.unseen("node "+list.Items[i].Name, err)
-		}
+		isSeen(&s, "node "+nodes.Items[i].Name, err)
 	}
+	config, err := c.Kube.CoreV1().ConfigMaps(cluster.Namespace).Get(ctx, "spiderpool-conf", metav1.GetOptions{})
+	if isSeen(&s, "settings", err) {
+		isSeen(&s, "settings", s.ParseAgentSettings(config.Data["conf.yml"]))
+	}
+	return s
 }
 
-func (g *gatherer) pods(ctx context.Context) {
-	list, err := g.cluster.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
-	if err != nil {
-		g.missing(audit.KindPods, "pods", err)
-		return
+// GatherObjects collects only the records of the API server: pods, StatefulSets, endpoints, pools and blocks. The
+// caller adds hosts and settings, because it knows where sandboxes and journals are.
+func GatherObjects(ctx context.Context, c *cluster.Cluster) (s audit.Snapshot) {
+	if list, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{}); isSeen(&s, "pods", err) {
+		s.AddPods(pointersTo(list.Items))
 	}
-	for i := range list.Items {
-		pod, err := audit.ConvertPod(&list.Items[i])
-		if err != nil {
-			g.unseen("pod "+pod.Namespace+"/"+pod.Name, err)
-		}
-		g.snapshot.Pods = append(g.snapshot.Pods, pod)
+	if list, err := c.Kube.AppsV1().StatefulSets("").List(ctx, metav1.ListOptions{}); isSeen(&s, "StatefulSets", err) {
+		s.AddStatefulSets(pointersTo(list.Items))
 	}
+	if list, err := c.CRDs.Endpoints("").List(ctx, metav1.ListOptions{}); isSeen(&s, "endpoints", err) {
+		s.AddEndpoints(pointersTo(list.Items))
+	}
+	if list, err := c.CRDs.IPPools().List(ctx, metav1.ListOptions{}); isSeen(&s, "pools", err) {
+		s.SetPools(pointersTo(list.Items))
+	}
+	if list, err := c.CRDs.IPBlocks().List(ctx, metav1.ListOptions{}); isSeen(&s, "blocks", err) {
+		s.AddBlocks(pointersTo(list.Items))
+	}
+	return s
 }
 
-func (g *gatherer) statefulSets(ctx context.Context) {
-	list, err := g.cluster.Kube.AppsV1().StatefulSets("").List(ctx, metav1.ListOptions{})
+// isSeen records an error in the snapshot, and reports whether there was none.
+func isSeen(s *audit.Snapshot, what string, err error) bool {
 	if err != nil {
-		g.missing(audit.KindStatefulSets, "StatefulSets", err)
-		return
+		s.Unseen = append(s.Unseen, fmt.Sprintf("%s: %v", what, err))
 	}
-	for i := range list.Items {
-		g.snapshot.StatefulSets = append(g.snapshot.StatefulSets, audit.ConvertStatefulSet(&list.Items[i]))
-	}
+	return err == nil
 }
 
-func (g *gatherer) endpoints(ctx context.Context) {
-	list, err := g.cluster.CRDs.Endpoints("").List(ctx, metav1.ListOptions{})
-	if err != nil {
-		g.missing(audit.KindEndpoints, "endpoints", err)
-		return
+func pointersTo[T any](items []T) (all []*T) {
+	for i := range items {
+		all = append(all, &items[i])
 	}
-	for i := range list.Items {
-		endpoint, err := audit.ConvertEndpoint(&list.Items[i])
-		if err != nil {
-			g.unseen("endpoint "+endpoint.Namespace+"/"+endpoint.Name, err)
-		}
-		g.snapshot.Endpoints = append(g.snapshot.Endpoints, endpoint)
-	}
-}
-
-func (g *gatherer) pools(ctx context.Context) {
-	list, err := g.cluster.CRDs.IPPools().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		g.missing(audit.KindPools, "pools", err)
-		return
-	}
-	for i := range list.Items {
-		pool, err := audit.ConvertPool(&list.Items[i])
-		if err != nil {
-			g.unseen("pool "+list.Items[i].Name, err)
-			continue
-		}
-		g.snapshot.Pools = append(g.snapshot.Pools, pool)
-	}
-}
-
-func (g *gatherer) blocks(ctx context.Context) {
-	list, err := g.cluster.CRDs.IPBlocks().List(ctx, metav1.ListOptions{})
-	if err != nil {
-		g.missing(audit.KindBlocks, "blocks", err)
-		return
-	}
-	for i := range list.Items {
-		block, err := audit.ConvertBlock(&list.Items[i])
-		if err != nil {
-			g.unseen("block "+block.Name, err)
-		}
-		g.snapshot.Blocks = append(g.snapshot.Blocks, block)
-	}
-}
-
-// settings reads the agents' setting for StatefulSets.
-func (g *gatherer) settings(ctx context.Context) {
-	config, err := g.cluster.Kube.CoreV1().ConfigMaps(cluster.Namespace).Get(ctx, "spiderpool-conf", metav1.GetOptions{})
-	if err != nil {
-		g.unseen("settings", err)
-		return
-	}
-	if err := g.snapshot.ParseAgentSettings(config.Data["conf.yml"]); err != nil {
-		g.unseen("settings", err)
-	}
+	return all
 }

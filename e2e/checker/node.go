@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -68,8 +68,8 @@ type link struct {
 	} `json:"addr_info"`
 }
 
-func hearNode(ctx context.Context, c *cluster.Cluster, from *corev1.Node) (audit.Node, error) {
-	node := audit.Node{Name: from.Name, UID: string(from.UID)}
+func hearNode(ctx context.Context, c *cluster.Cluster, from *corev1.Node) (audit.Host, error) {
+	node := audit.Host{Name: from.Name, UID: string(from.UID)}
 	text, err := c.OnNode(ctx, node.Name, witness)
 	if err != nil {
 		return node, err
@@ -78,7 +78,7 @@ func hearNode(ctx context.Context, c *cluster.Cluster, from *corev1.Node) (audit
 }
 
 // hear parses the output of the witness script into the records of a node.
-func hear(n *audit.Node, text string) error {
+func hear(n *audit.Host, text string) error {
 	n.Namespaces = []audit.NetworkNamespace{}
 	byPath := map[string]int{}
 	lines := json.NewDecoder(strings.NewReader(text))

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 const said = `
@@ -21,7 +21,7 @@ const said = `
 `
 
 func TestNodeIsHeard(t *testing.T) {
-	var n audit.Node
+	var n audit.Host
 	if err := hear(&n, said+`{"journal": []}`); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestNodeIsHeard(t *testing.T) {
 }
 
 func TestSilentJournalIsNotAnEmptyOne(t *testing.T) {
-	var n audit.Node
+	var n audit.Host
 	if err := hear(&n, said); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestSilentJournalIsNotAnEmptyOne(t *testing.T) {
 
 func TestNodeThatStammersIsAnError(t *testing.T) {
 	for _, text := range []string{`{"namespace"`, said + "no jq here", `{"journal": [{"addr": "10.6.0"}]}`} {
-		var n audit.Node
+		var n audit.Host
 		if err := hear(&n, text); err == nil {
 			t.Errorf("%q was understood", text)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -8,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -92,7 +93,7 @@ func (w *world) disagreements(ctx context.Context) []string {
 	for _, v := range audit.FindViolations(s) {
 		wrong = append(wrong, v.String())
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.Hosts {
 		for _, e := range n.Journal {
 			switch {
 			case e.State == lease.Cooling, e.State == lease.Yielding, e.State == lease.Placing:
@@ -179,17 +180,17 @@ func (w *world) remains(ctx context.Context) []string {
 	}
 	for _, b := range s.Blocks {
 		for _, p := range b.Pins {
-			wrong = append(wrong, fmt.Sprintf("%s is pinned for %s", p.Addr, p.Pod))
+			wrong = append(wrong, fmt.Sprintf("%s is pinned for %s", p.Addr, p.Holder()))
 		}
 	}
-	for _, n := range s.Nodes {
+	for _, n := range s.Hosts {
 		for _, e := range n.Journal {
 			wrong = append(wrong, fmt.Sprintf("the journal of %s says %s is %s for %s", n.Name, e.Addr, e.State, e.PodName()))
 		}
 	}
-	for _, p := range s.Pools {
-		if p.AllocatedCount != 0 {
-			wrong = append(wrong, fmt.Sprintf("the status of pool %s counts %d addresses", p.Name, p.AllocatedCount))
+	for _, p := range s.StoredPools {
+		if count := cmp.Or(p.Status.AllocatedIPCount, new(int64(-1))); *count != 0 {
+			wrong = append(wrong, fmt.Sprintf("the status of pool %s counts %d addresses", p.Name, *count))
 		}
 	}
 	return wrong

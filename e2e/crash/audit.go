@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -102,26 +102,21 @@ func (w *world) auditBlocks(ctx context.Context) {
 // mayUse returns why the block of an address does not let the sandbox use it,
 // or an empty string.
 func mayUse(s *sandbox, addr netip.Addr, in *audit.Snapshot) string {
-	i := slices.IndexFunc(in.Blocks, func(b audit.Block) bool { return b.Prefix.Contains(addr) })
-	if i < 0 {
+	b := in.BlockOf(addr)
+	lessee, leased := b.LesseeOf(addr)
+	pin, pinned := b.PinAt(addr)
+	pinned = pinned && pin.Holder().OutlivesPod()
+	switch uid := s.pod.node.currentUID(); {
+	case !b.Prefix().IsValid():
 		return "does not exist"
-	}
-	b := in.Blocks[i]
-	lessee := slices.IndexFunc(b.Leases, func(l audit.Lease) bool { return slices.Contains(l.Addrs, addr) })
-	if lessee < 0 {
+	case !leased:
 		return "leases it to no node"
-	}
-	if uid := s.pod.node.currentUID(); b.Leases[lessee].NodeUID != uid {
-		return fmt.Sprintf("leases it to %s with UID %s, not %s", b.Leases[lessee].Node, b.Leases[lessee].NodeUID, uid)
-	}
-	pin := slices.IndexFunc(b.Pins, func(p audit.Pin) bool { return p.Addr == addr })
-	switch {
-	case s.pod.set == nil && pin >= 0:
-		return "pins it for " + b.Pins[pin].Pod
-	case s.pod.set != nil && pin < 0:
+	case lessee.UID != uid:
+		return fmt.Sprintf("leases it to %s with UID %s, not %s", lessee.Name, lessee.UID, uid)
+	case s.pod.set != nil && !pinned:
 		return "has no pin of it"
-	case s.pod.set != nil && b.Pins[pin].Pod != namespace+"/"+s.pod.name:
-		return "pins it for " + b.Pins[pin].Pod
+	case pinned && (s.pod.set == nil || pin.Holder().Key() != namespace+"/"+s.pod.name):
+		return "pins it for " + pin.Holder().Key()
 	}
 	return ""
 }
@@ -148,14 +143,14 @@ func (w *world) snapshot(ctx context.Context) audit.Snapshot {
 			s.Unseen = append(s.Unseen, fmt.Sprintf("node %s: %v", n.name, err))
 			continue
 		}
-		seen := audit.Node{Name: n.name, UID: string(now.UID), Namespaces: []audit.NetworkNamespace{}}
+		seen := audit.Host{Name: n.name, UID: string(now.UID), Namespaces: []audit.NetworkNamespace{}}
 		if seen.Journal, err = n.journalOf(ctx); err != nil {
 			s.Unseen = append(s.Unseen, fmt.Sprintf("journal of %s: %v", n.name, err))
 		}
 		for _, sandbox := range w.ledger.living(n) {
 			seen.Namespaces = append(seen.Namespaces, sandbox.seen())
 		}
-		s.Nodes = append(s.Nodes, seen)
+		s.Hosts = append(s.Hosts, seen)
 	}
 	return s
 }

@@ -20,7 +20,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 const (
@@ -201,28 +201,25 @@ func (s *site) checkRecords() {
 // and the pods that have no others. The status of a pod with net1 on the LAN then has the address of net1.
 func withoutClusterNetwork(snapshot audit.Snapshot) audit.Snapshot {
 	network := netip.MustParsePrefix("10.244.0.0/16")
-	onLAN := map[string][]netip.Addr{} // by the pod's UID
-	for i := range snapshot.Nodes {
-		node := &snapshot.Nodes[i]
+	onLAN := map[string][]corev1.PodIP{} // by the pod's UID
+	for i := range snapshot.Hosts {
+		node := &snapshot.Hosts[i]
 		for j := range node.Namespaces {
 			sandbox := &node.Namespaces[j]
 			sandbox.Addresses = slices.DeleteFunc(sandbox.Addresses, func(a audit.InterfaceAddress) bool { return network.Contains(a.Prefix.Addr()) })
 			for _, a := range sandbox.Addresses {
-				onLAN[sandbox.PodUID] = append(onLAN[sandbox.PodUID], a.Prefix.Addr())
+				onLAN[sandbox.PodUID] = append(onLAN[sandbox.PodUID], corev1.PodIP{IP: a.Prefix.Addr().String()})
 			}
 		}
 		node.Namespaces = slices.DeleteFunc(node.Namespaces, func(n audit.NetworkNamespace) bool { return len(n.Addresses) == 0 })
 	}
-	var pods []audit.Pod
-	for _, pod := range snapshot.Pods {
-		if slices.ContainsFunc(pod.Addrs, network.Contains) {
-			if pod.Addrs = onLAN[pod.UID]; pod.Addrs == nil {
-				continue
+	for name, pod := range snapshot.Pods {
+		if slices.ContainsFunc(pod.Status.PodIPs, func(ip corev1.PodIP) bool { return network.Contains(netip.MustParseAddr(ip.IP)) }) {
+			if pod.Status.PodIPs = onLAN[string(pod.UID)]; pod.Status.PodIPs == nil {
+				delete(snapshot.Pods, name)
 			}
 		}
-		pods = append(pods, pod)
 	}
-	snapshot.Pods = pods
 	return snapshot
 }
 

@@ -1,6 +1,7 @@
 // Package feature has a folder for each optional feature. A feature may import the layers from base to controller, and
 // other features. No lower layer imports a feature.
 //
+//	audit      compares all records of the addresses, those of other features too
 //	backups    gives a pod the addresses that it had before an export or a backup
 //	dns        writes EndpointSlices with the addresses of any interface, for Services that ask
 //	machines   serves KubeVirt's virtual machines and their IPAMClaims

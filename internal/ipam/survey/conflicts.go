@@ -24,6 +24,8 @@ type Conflict struct {
 	Addr netip.Addr
 	// Host is the router or node that has the address, or empty.
 	Host string
+	// MayBeRouter is set if a single pod has a router's address, which is in order if that pod is the router.
+	MayBeRouter bool
 	// Users has the running pods, and then the names without a pod.
 	Users []holder.Evidence
 }
@@ -46,7 +48,11 @@ func (c *Conflict) Parties() (parties []string) {
 }
 
 func (c *Conflict) String() string {
-	return fmt.Sprintf("%s is held by %s", c.Addr, strings.Join(c.Parties(), ", "))
+	text := fmt.Sprintf("%s is held by %s", c.Addr, strings.Join(c.Parties(), ", "))
+	if c.MayBeRouter {
+		text += " (in order if this pod is that router)"
+	}
+	return text
 }
 
 // AddressUsers lists the running pods that have each address, and the names without a pod that keep it.
@@ -94,8 +100,8 @@ func (u *AddressUsers) Conflicts(pools []*v2beta1.SpiderIPPool, nodes []*corev1.
 	suspects := slices.AppendSeq(slices.Clone(u.shared), maps.Keys(hosts))
 	slices.SortFunc(suspects, netip.Addr.Compare)
 	for _, addr := range slices.Compact(suspects) {
-		near := poolsAround(pools, addr)
-		c, owners := Conflict{Addr: addr, Host: hosts[addr]}, map[string]bool{}
+		near := PoolsAround(pools, addr)
+		c, owners := hosts[addr], map[string]bool{}
 		for _, e := range u.byAddr[addr] {
 			if len(near) > 0 && (!e.Unverified || isAnyForNamespace(near, e.Holder.Namespace, labelsOf)) {
 				c.Users, owners[cmp.Or(u.machines[e.PodUID], e.HolderName())] = append(c.Users, e), true
@@ -105,6 +111,7 @@ func (u *AddressUsers) Conflicts(pools []*v2beta1.SpiderIPPool, nodes []*corev1.
 			x.Unverified, y.Unverified = false, false
 			return holder.CompareCredibility(x, y)
 		})
+		c.Addr, c.MayBeRouter = addr, c.MayBeRouter && len(owners) == 1
 		if len(c.Users) > 0 && !c.Users[0].PodEnded && (len(owners) > 1 || c.Host != "") {
 			all = append(all, c)
 		}
@@ -112,30 +119,35 @@ func (u *AddressUsers) Conflicts(pools []*v2beta1.SpiderIPPool, nodes []*corev1.
 	return all
 }
 
-// hostsWithUsedAddresses returns the routers of the pools and the nodes, by those of their addresses that have a user.
-func (u *AddressUsers) hostsWithUsedAddresses(pools []*v2beta1.SpiderIPPool, nodes []*corev1.Node) map[netip.Addr]string {
-	hosts := map[netip.Addr]string{}
-	add := func(text, what, name string) {
-		if addr, _ := netip.ParseAddr(text); len(u.byAddr[addr]) > 0 && (hosts[addr] == "" || what+name < hosts[addr]) {
-			hosts[addr] = what + name
+// hostsWithUsedAddresses returns the routers of the pools and the nodes, by those of their addresses that have a user. A
+// router whose address is in a pool is meant to be a pod.
+func (u *AddressUsers) hostsWithUsedAddresses(pools []*v2beta1.SpiderIPPool, nodes []*corev1.Node) map[netip.Addr]Conflict {
+	hosts := map[netip.Addr]Conflict{}
+	add := func(text, what, name string, isRouter bool) {
+		addr, _ := netip.ParseAddr(text) // The zero Addr has no user.
+		if len(u.byAddr[addr]) == 0 || isRouter && len(holder.PoolsContaining(pools, addr)) > 0 {
+			return
+		}
+		if known, ok := hosts[addr]; !ok || what+name < known.Host { // The order of the lists must not matter.
+			hosts[addr] = Conflict{Host: what + name, MayBeRouter: isRouter}
 		}
 	}
 	for _, pool := range pools {
-		add(pool.Spec.Gateway, "the gateway of pool ", pool.Name)
+		add(pool.Spec.Gateway, "the gateway of pool ", pool.Name, true)
 		for _, route := range pool.Spec.Routes {
-			add(route.Gw, "the router in a route of pool ", pool.Name)
+			add(route.Gw, "the router in a route of pool ", pool.Name, true)
 		}
 	}
 	for _, node := range nodes {
 		for _, a := range node.Status.Addresses {
-			add(a.Address, "node ", node.Name)
+			add(a.Address, "node ", node.Name, false)
 		}
 	}
 	return hosts
 }
 
-// poolsAround returns the pools that have an address, or else those in whose subnet it lies.
-func poolsAround(pools []*v2beta1.SpiderIPPool, addr netip.Addr) []*v2beta1.SpiderIPPool {
+// PoolsAround returns the pools that have an address, or else those in whose subnet it lies.
+func PoolsAround(pools []*v2beta1.SpiderIPPool, addr netip.Addr) []*v2beta1.SpiderIPPool {
 	if containing := holder.PoolsContaining(pools, addr); len(containing) > 0 {
 		return containing
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 )
 
 // snapshotsToConfirmViolation is how many snapshots of the cluster `kubectl holdfast check` takes. A
@@ -21,6 +21,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 		Use:   "check",
 		Short: "Compare all records of the addresses of a cluster",
 		Long: "Compare what blocks, the journals of agents, endpoints, pods and the status of pools say about each address.\n" +
+			"Name everyone who shares an address, also pods from before Holdfast, routers and nodes.\n" +
 			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
 			"For subnets, check that pools lie in them, and that applications and automatic pools have each other.\n" +
 			"For networks, check that the pools which they name exist.\n" +
@@ -77,7 +78,7 @@ func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Du
 		taken := r.Again().ReadForAudit(ctx)
 		defer step("Comparing them, and waiting whether a difference lasts")
 		assigned := 0
-		for _, n := range taken.Nodes {
+		for _, n := range taken.Hosts {
 			assigned += len(n.Journal)
 		}
 		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)

@@ -73,6 +73,36 @@ spec: {config: '{"ipam": {"type": "spiderpool", "default_ipv4_ippool": ["che*", 
 	}
 }
 
+func TestCheckAndShowNameAllPodsOfAConflictFromBeforeUntilItEnds(t *testing.T) {
+	c := newCluster(t, "twice")
+	const addr = "10.69.122.1"
+	for _, name := range []string{"first", "second"} {
+		_, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), &corev1.Pod{Spec: podSpec("twice-a"), ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+			"k8s.v1.cni.cncf.io/networks": "lan", "k8s.v1.cni.cncf.io/network-status": `[{"name":"twice/lan","interface":"net1","ips":["` + addr + `"]}]`,
+		}}}, metav1.CreateOptions{})
+		c.must(err)
+		c.runs(name, "192.168.0.1")
+	}
+	c.pool("twice", v2beta1.IPPoolSpec{Subnet: "10.69.0.0/16", IPs: v2beta1.Ranges{addr}})
+	c.node("twice-a")
+	namesBoth := func(args ...string) bool {
+		_, out, _ := c.run(args...)
+		return strings.Contains(out, "twice/first net1 on twice-a (by its network status)") && strings.Contains(out, "twice/second net1")
+	}
+	c.await("show to name both pods", func() bool { return namesBoth("show", addr) })
+	for _, args := range [][]string{{"check", "--lasting", "0s"}, {"show", "pod/second"}, {"show", "pool/twice", "-o", "json"}} {
+		if !namesBoth(args...) {
+			t.Errorf("%s does not name both pods", args)
+		}
+	}
+	c.deletePod("second")
+	for _, args := range [][]string{{"check", "--lasting", "0s"}, {"show", addr}} {
+		if _, out, _ := c.run(args...); strings.Contains(out, "conflict") || strings.Contains(out, "is held by") {
+			t.Errorf("%s still names a conflict: %s", args, out)
+		}
+	}
+}
+
 func TestAgentsThatDoNotAnswerCostTenSecondsAtMost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it waits for silent agents")

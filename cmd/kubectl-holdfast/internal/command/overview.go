@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
@@ -37,11 +38,11 @@ type poolSummary struct {
 	Disabled bool  `json:"disabled,omitempty"`
 }
 
-func summarizePools(records *reader.AddressRecords, pools []inventory.Pool) []poolSummary {
+func summarizePools(records *reader.AddressRecords, pools []view.Pool) []poolSummary {
 	summaries := []poolSummary{}
 	for i, usage := range records.UsageOfPools(pools, 0) {
 		pool := pools[i]
-		summary := poolSummary{Pool: pool.Name, Ranges: v2beta1.FormatRanges(pool.Addresses), Size: pool.Parts.Count(pool.Addresses), Waiting: pool.Waiting, Disabled: pool.IsDisabled}
+		summary := poolSummary{Pool: pool.Name, Ranges: v2beta1.FormatRanges(pool.Addresses), Size: pool.Parts.Count(pool.Addresses), Waiting: pool.Waiting(), Disabled: pool.Stored.Spec.Disable}
 		for _, use := range usage.Uses {
 			if !slices.Contains([]inventory.AddressState{inventory.Free, inventory.HeldByNode, inventory.CoolingDown}, use.State) {
 				summary.Used += use.Count
@@ -174,7 +175,7 @@ func (s *cliSession) showPrefix(ctx context.Context, r *reader.Reader, prefix ne
 	if err != nil {
 		return err
 	}
-	within := slices.DeleteFunc(slices.Clone(found.Pools), func(pool inventory.Pool) bool { return !pool.Addresses.OverlapsPrefix(prefix) })
+	within := slices.DeleteFunc(slices.Clone(found.Pools), func(pool view.Pool) bool { return !pool.Addresses.OverlapsPrefix(prefix) })
 	if len(within) == 0 && len(found.Addresses) == 0 {
 		return fmt.Errorf("no pool has an address in %s: kubectl holdfast show lists the ranges of all pools", prefix)
 	}

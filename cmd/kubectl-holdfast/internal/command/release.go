@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -130,11 +131,10 @@ func isUsedByPod(a inventory.AddressDescription) bool {
 
 // planDeletionOfEndpoint plans the release of all addresses that the SpiderEndpoint of an absent pod keeps or requests.
 func planDeletionOfEndpoint(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, a inventory.AddressDescription, reason string) (releasePlan, error) {
-	i := slices.IndexFunc(records.Endpoints, func(e lease.Endpoint) bool { return e.Namespace == a.Namespace && e.Pod == a.Pod })
-	if i < 0 {
+	plan := releasePlan{reason: reason, endpoint: records.EffectiveEndpoint(a.Namespace + "/" + a.Pod)}
+	if plan.endpoint == nil {
 		return releasePlan{}, reader.ErrChanged
 	}
-	plan := releasePlan{reason: reason, endpoint: &records.Endpoints[i]}
 	for _, listed := range plan.endpoint.Addresses {
 		if listed.Addr == a.Address || slices.Contains(plan.endpoint.Refused, listed.Addr) {
 			continue
@@ -163,12 +163,12 @@ func planReleaseOnNode(ctx context.Context, r *reader.Reader, records *reader.Ad
 }
 
 // othersInJournal returns the other addresses of the pod that has an address. A quarantined one has no pod.
-func othersInJournal(journal []inventory.JournalEntry, addr netip.Addr) (others []string, err error) {
-	i := slices.IndexFunc(journal, func(e inventory.JournalEntry) bool { return e.Addr == addr })
+func othersInJournal(journal []view.JournalEntry, addr netip.Addr) (others []string, err error) {
+	i := slices.IndexFunc(journal, func(e view.JournalEntry) bool { return e.Addr == addr })
 	if i < 0 {
 		return nil, reader.ErrChanged
 	}
-	hasPod := func(e *inventory.JournalEntry) bool { return e.State == lease.Assigned || e.State == lease.Placing }
+	hasPod := func(e *view.JournalEntry) bool { return e.State == lease.Assigned || e.State == lease.Placing }
 	for _, e := range journal {
 		if e.Addr != addr && e.Owner.PodUID == journal[i].Owner.PodUID && hasPod(&e) && hasPod(&journal[i]) {
 			others = append(others, fmt.Sprintf("%s (%s)", e.Addr, e.Owner.Interface))

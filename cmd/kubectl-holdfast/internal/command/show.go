@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 )
 
 func (s *cliSession) newShowAddressesCommand() *cobra.Command {
@@ -234,7 +235,7 @@ func addressListOutput(records *reader.AddressRecords, history *inventory.Addres
 			Addresses []inventory.AddressDescription `json:"addresses"`
 			History   *inventory.AddressHistory      `json:"history,omitempty"`
 			Missing   []string                       `json:"missing,omitempty"`
-			inventory.Origin
+			view.Origin
 		}{addrs, history, records.Warnings, records.Origin},
 		columns: []tableColumn{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE", tone: toneOfState}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},

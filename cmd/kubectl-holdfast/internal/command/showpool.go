@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
@@ -62,15 +63,15 @@ func (s *cliSession) showPool(ctx context.Context, r *reader.Reader, name string
 	if !s.fitsTerminal() {
 		return s.printAddresses(found, nil)
 	}
-	about := subnetview.FormatRanges(v2beta1.FormatRanges(pool.Addresses)) + " in " + pool.Network
-	if pool.Gateway != "" {
-		about += ", gateway " + pool.Gateway
+	about := subnetview.FormatRanges(v2beta1.FormatRanges(pool.Addresses)) + " in " + pool.Stored.Spec.Subnet
+	if pool.Stored.Spec.Gateway != "" {
+		about += ", gateway " + pool.Stored.Spec.Gateway
 	}
 	s.out.Labelled(terminal.Span{Text: "Pool " + name + ": ", Tone: terminal.Strong}, about)
 	fmt.Fprintln(s.out)
 	s.printMap(found, pool)
 	fmt.Fprintln(s.out)
-	s.printUsage(found.UsageOfPool(pool, max(count, 3)), pool.Waiting)
+	s.printUsage(found.UsageOfPool(pool, max(count, 3)), pool.Waiting())
 	if pool.Parts != nil {
 		parts, faults, err := r.ListPerNodePoolParts(ctx, []string{name}, count)
 		if found.Warnings = append(found.Warnings, faults...); err != nil {
@@ -85,7 +86,7 @@ func (s *cliSession) showPool(ctx context.Context, r *reader.Reader, name string
 	return s.printAddresses(found, nil)
 }
 
-func (s *cliSession) printMap(found *reader.AddressRecords, pool inventory.Pool) {
+func (s *cliSession) printMap(found *reader.AddressRecords, pool view.Pool) {
 	m, labelWidth := found.MapOfPool(pool, mapRowBits, mostMapRows), 0
 	for _, row := range m.Rows {
 		labelWidth = max(labelWidth, len(row.First.String()))

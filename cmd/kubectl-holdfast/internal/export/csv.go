@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -26,12 +27,8 @@ func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
 		}
 	}
 	records, notes := o.addressRecords()
-	endpoints := map[string]lease.Endpoint{}
-	for _, e := range records.Endpoints {
-		endpoints[e.Namespace+"/"+e.Name] = e.Record
-	}
 	live := map[string]bool{}
-	for _, p := range o.Pods {
+	for _, p := range records.Pods {
 		live[p.UID] = true
 	}
 	rows := [][]string{{"address", "pool", "namespace", "kind", "name", "interface", "owner", "node", "state"}}
@@ -48,8 +45,8 @@ func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
 		if !live[e.PodUID] {
 			state, e.Node = "kept", ""
 		}
-		if of := endpoints[h.Key()]; of.OwnerName != "" {
-			owner = of.OwnerKind + "/" + of.OwnerName
+		if of, ok := o.View.Endpoints[h.Key()]; ok && of.Record.OwnerName != "" {
+			owner = of.Record.OwnerKind + "/" + of.Record.OwnerName
 		}
 		rows = append(rows, []string{addr.String(), pool, h.Namespace, kind, h.Name, h.Interface, owner, e.Node, state})
 	}
@@ -64,15 +61,12 @@ func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
 }
 
 func (o *Objects) addressRecords() (records holder.ClusterObjects, notes []string) {
-	records = holder.ClusterObjects{Blocks: o.Blocks, Pods: o.Pods, PodsListed: true}
-	for _, b := range o.Blocks {
-		if b.Err != nil {
-			notes = append(notes, fmt.Sprintf("left out: %v", b.Err))
-		}
+	records = o.View.Evidence()
+	for _, b := range view.InOrder(o.View.InvalidBlocks) {
+		notes = append(notes, fmt.Sprintf("left out: %v", b.Err))
 	}
-	for _, stored := range o.Endpoints {
-		e := holder.NewEndpoint(stored)
-		if records.Endpoints = append(records.Endpoints, e); e.Err != nil {
+	for _, e := range records.Endpoints {
+		if e.Err != nil {
 			notes = append(notes, fmt.Sprintf("left out: %v", e.Err))
 		}
 	}

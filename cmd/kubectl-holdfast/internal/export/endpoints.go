@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -17,11 +17,11 @@ import (
 )
 
 // requestedAddresses returns the addresses of an endpoint that outlive its pod.
-func requestedAddresses(e *v2beta1.SpiderEndpoint) v2beta1.EndpointAddresses {
-	if !holder.NewEndpoint(e).Record.Sticky {
+func requestedAddresses(e view.Endpoint) v2beta1.EndpointAddresses {
+	if !e.Record.Sticky {
 		return v2beta1.EndpointAddresses{}
 	}
-	status := cluster.WithStatusFromSpec(e).Status
+	status := cluster.WithStatusFromSpec(e.Stored).Status
 	isParked := func(ifc v2beta1.EndpointInterface) bool {
 		return (&lease.EndpointAddress{Interface: ifc.Interface}).Parked()
 	}
@@ -31,8 +31,8 @@ func requestedAddresses(e *v2beta1.SpiderEndpoint) v2beta1.EndpointAddresses {
 // endpointManifests returns an endpoint for each pod name and virtual machine that keeps addresses.
 func (o *Objects) endpointManifests() (manifests []*unstructured.Unstructured, notes []string) {
 	byName := map[string]v2beta1.EndpointAddresses{}
-	for _, e := range o.Endpoints {
-		if err := holder.NewEndpoint(e).Err; err != nil {
+	for _, e := range view.InOrder(o.View.Endpoints) {
+		if err := e.Err; err != nil {
 			notes = append(notes, fmt.Sprintf("left out: %v", err))
 		} else if requested := requestedAddresses(e); len(requested.IPs) > 0 {
 			byName[e.Namespace+"/"+e.Name] = requested
@@ -72,17 +72,12 @@ func encodeInterface(ifc *v2beta1.EndpointInterface) map[string]any {
 // addAddressesOfIPAMClaims adds the addresses that only an IPAMClaim keeps to the endpoint of its virtual machine. A
 // tenant may write an IPAMClaim, so only pinned addresses count. It returns a note for each one without a known machine.
 func (o *Objects) addAddressesOfIPAMClaims(byName map[string]v2beta1.EndpointAddresses) (notes []string) {
-	pinned := map[netip.Addr]lease.Holder{}
-	for _, b := range o.Blocks {
-		for _, p := range b.Block.Pins {
-			pinned[p.Addr] = p.Holder()
-		}
-	}
 	for _, claim := range o.IPAMClaims {
 		ifc := v2beta1.EndpointInterface{Network: claim.Spec.Network}
 		for _, text := range claim.Status.IPs {
 			prefix, _ := netip.ParsePrefix(text) // An invalid address has no pin.
-			switch h := pinned[prefix.Addr()]; {
+			pin, _ := o.View.BlockOf(prefix.Addr()).PinAt(prefix.Addr())
+			switch h := pin.Holder(); {
 			case h.Kind != lease.HolderIPAMClaim || h.Key() != claim.Namespace+"/"+claim.Name:
 			case prefix.Addr().Is4():
 				ifc.IPv4 = prefix.String()

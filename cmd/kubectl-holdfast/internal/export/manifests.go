@@ -19,15 +19,14 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/helmedits"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
-// Objects holds what was read from the cluster.
+// Objects holds what is exported. Manifests have no types, so that they keep exactly the fields that are stored.
 type Objects struct {
 	// Namespace is the exported namespace, or empty for all. Endpoints, Pods and IPAMClaims are limited to it.
 	Namespace string
@@ -36,9 +35,8 @@ type Objects struct {
 	// SubnetsHidden is set if the user may not read SpiderSubnets.
 	SubnetsHidden bool
 
-	Endpoints  []*v2beta1.SpiderEndpoint
-	Blocks     []*ipblock.Object
-	Pods       []holder.Pod
+	// View has the endpoints, blocks and pods.
+	View       view.Cluster
 	IPAMClaims []ipamclaim.IPAMClaim
 
 	// isLimitedToMoved is set by [Objects.LimitToMoved].
@@ -130,7 +128,7 @@ func isFromChart(u *unstructured.Unstructured) bool {
 // controller creates. For one namespace, these are its own networks, and the networks of others that its endpoints name.
 func (o *Objects) selectNetworks() []*unstructured.Unstructured {
 	named := map[string]bool{}
-	for _, e := range o.Endpoints {
+	for _, e := range o.View.Endpoints {
 		for _, ifc := range requestedAddresses(e).IPs {
 			named[ifc.Network] = true
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -194,7 +196,7 @@ func (o *Objects) LimitToMoved(namespace string) (notes []string, err error) {
 	}
 	o.Reservations = append(slices.DeleteFunc(o.Reservations, isMoved), notMoved...)
 	o.Namespace, o.isLimitedToMoved = namespace, true
-	o.Endpoints = slices.DeleteFunc(o.Endpoints, func(e *v2beta1.SpiderEndpoint) bool { return e.Namespace != namespace })
+	maps.DeleteFunc(o.View.Endpoints, func(_ string, e view.Endpoint) bool { return e.Namespace != namespace })
 	o.IPAMClaims = slices.DeleteFunc(o.IPAMClaims, func(c ipamclaim.IPAMClaim) bool { return c.Namespace != namespace })
 	o.Pools = slices.DeleteFunc(o.Pools, func(u *unstructured.Unstructured) bool {
 		var pool v2beta1.SpiderIPPool

@@ -14,7 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 

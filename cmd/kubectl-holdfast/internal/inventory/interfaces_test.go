@@ -4,6 +4,10 @@ import (
 	"net/netip"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -15,7 +19,11 @@ func pinnedTo(t *testing.T, addr netip.Addr, id lease.Identity) Records {
 	if err != nil || !b.Hold(addr, id) {
 		t.Fatalf("%s is not pinned to %s: %v", addr, id, err)
 	}
-	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]keep.StatefulSet{}}
+	return Records{Cluster: view.Cluster{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]*view.Pod{}, StatefulSets: map[string]keep.StatefulSet{}}}
+}
+
+func (r *Records) setEndpoint(e lease.Endpoint) {
+	r.Endpoints = map[string]view.Endpoint{e.Namespace + "/" + e.Pod: {Endpoint: holder.EndpointFromRecord(e)}}
 }
 
 // The command release goes by Wanted and Retained.
@@ -23,8 +31,7 @@ func TestOwnerOfAnAddressDoesNotDependOnItsInterface(t *testing.T) {
 	addr := netip.MustParseAddr("10.6.0.7")
 	for _, ifname := range []string{"net1", "net2", "was:net1"} {
 		r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "web-0", Interface: "net1"})
-		r.Endpoints = []lease.Endpoint{{Namespace: "shop", Pod: "web-0", PodUID: "u", Sticky: true, Addresses: []lease.EndpointAddress{{Interface: ifname, Addr: addr}}}}
-		r.Endpoints[0].RetainedAfter = "set"
+		r.setEndpoint(lease.Endpoint{Namespace: "shop", Pod: "web-0", PodUID: "u", Sticky: true, RetainedAfter: "set", Addresses: []lease.EndpointAddress{{Interface: ifname, Addr: addr}}})
 		if got := r.DescribeAddresses(addr)[0]; got.State != KeptForOwnersNextPod || got.Wanted || !got.Retained || got.Namespace != "shop" || got.Pod != "web-0" {
 			t.Errorf("%s, retained: the answer is %+v", ifname, got)
 		}
@@ -38,7 +45,7 @@ func TestOwnerOfAnAddressDoesNotDependOnItsInterface(t *testing.T) {
 func TestAddressOfSeveralPodsIsThatOfThePodInItsPin(t *testing.T) {
 	addr := netip.MustParseAddr("10.6.0.7")
 	r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "old", Interface: "pods:several", Kind: lease.KindPod})
-	r.Pods["u"] = "shop/old"
+	r.Pods["shop/old"] = &view.Pod{Pod: &corev1.Pod{}}
 	if got := r.DescribeAddresses(addr)[0]; got.State != AssignedToPod || got.Pod != "old" || got.Retained || got.KeptBy != "pod shop/old, until it ends" {
 		t.Errorf("the answer is %+v", got)
 	}

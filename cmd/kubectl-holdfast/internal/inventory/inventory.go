@@ -11,12 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"go4.org/netipx"
-
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -60,7 +59,7 @@ type AddressDescription struct {
 	State   AddressState `json:"state"`
 	// Pools are the pools that offer the address.
 	Pools []string `json:"pools,omitempty"`
-	Origin
+	view.Origin
 	// Namespace and Pod name the pod that has the address. During the cool-down, the pause before a released
 	// address is reused, they name the pod that had the address last.
 	Namespace string `json:"namespace,omitempty"`
@@ -83,50 +82,23 @@ type AddressDescription struct {
 	Retained bool `json:"retained,omitempty"`
 	// Awaited is set if a SpiderEndpoint from an export or a backup keeps the address for its first pod.
 	Awaited bool `json:"awaited,omitempty"`
+	// Conflict describes everyone who has the address, if that is more than one.
+	Conflict []string `json:"conflict,omitempty"`
 }
 
-// Pool is a set of addresses with a name.
-type Pool struct {
-	Name      string
-	Addresses *netipx.IPSet
-	// Parts is the pool's spec.perNode, which divides the pool into one part for each node. If Parts is set,
-	// the pool offers only the addresses inside those parts.
-	Parts *v2beta1.PerNode
-	Origin
-	// Network and Gateway are the pool's spec.subnet and spec.gateway.
-	Network, Gateway string
-	IsDisabled       bool
-	// Waiting is the number of pods that wait for the exhausted pool, by its status.
-	Waiting int64
-}
-
-// JournalEntry is an entry of a node's journal, as `holdfast journal` prints it.
-type JournalEntry struct {
-	lease.Entry
-	FreeAt time.Time `json:"freeAt"`
-}
-
-// Records holds the API objects and journals that describe a cluster's addresses, as far as they could be
-// read.
+// Records answers questions about the addresses in a view of a cluster.
 type Records struct {
-	// Pools are the SpiderIPPools, and Reserved the SpiderReservedIPs.
-	Pools, Reserved []Pool
-	// Renumbering lists the requests of `kubectl holdfast renumber`.
-	Renumbering []renumber.Request
-	// Blocks holds the existing blocks by prefix. It is nil if they could not be read.
-	Blocks map[netip.Prefix]lease.Block
-	// Journals holds, by node name, the journals of the agents that answered.
-	Journals map[string][]JournalEntry
-	// Endpoints are the SpiderEndpoints, which list the addresses of a pod or virtual machine. The slice may
-	// be incomplete.
-	Endpoints []lease.Endpoint
-	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
-	Pods map[string]string
-	// RunningPods lists the pods that have a sandbox, with the addresses in their status.
-	RunningPods []holder.Pod
-	// StatefulSets holds each StatefulSet that may own addresses, by
-	// "namespace/name". It is nil if StatefulSets could not be read.
-	StatefulSets map[string]keep.StatefulSet
+	view.Cluster
+	// Conflicts is empty unless the reader has had a reason to look for them.
+	Conflicts []survey.Conflict
+}
+
+// Renumbering lists the requests of `kubectl holdfast renumber`.
+func (r *Records) Renumbering() (all []renumber.Request) {
+	for _, pool := range r.StoredPools {
+		all = append(all, renumber.RequestsIn(pool)...)
+	}
+	return all
 }
 
 // DescribeAddresses returns how each address is used and by whom, in the order of the arguments.
@@ -147,7 +119,7 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	if len(a.Pools) > 0 {
 		a.Origin = v.origins[a.Pools[0]]
 	}
-	block := v.Blocks[lease.BlockOf(addr)]
+	block := v.BlockOf(addr)
 	lessee, _ := block.LesseeOf(addr)
 	a.Node = lessee.Name
 	entry, assigned := v.entries[nodeAndAddress{a.Node, addr}]
@@ -172,8 +144,12 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	} else if len(by) > 0 && a.Wanted {
 		a.KeptBy += " (reserved by SpiderReservedIP " + by[0] + ")"
 	}
-	for _, r := range v.Renumbering {
-		if r.Address == addr && r.IsPending(&block) {
+	if i, ok := slices.BinarySearchFunc(v.Conflicts, addr, func(c survey.Conflict, addr netip.Addr) int { return c.Addr.Compare(addr) }); ok {
+		a.Conflict = v.Conflicts[i].Parties()
+		a.KeptBy = "a conflict of " + strings.Join(a.Conflict, ", ")
+	}
+	for _, r := range v.renumbering {
+		if r.Address == addr && r.IsPending(block) {
 			a.KeptBy += " (" + r.Describe() + ")"
 		}
 	}
@@ -182,7 +158,7 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 
 func isPin(e holder.Evidence) bool { return e.Pinned || e.Holder.Kind == lease.HolderIPAMClaim }
 
-func namesOfPoolsOffering(pools []Pool, addr netip.Addr) (names []string) {
+func namesOfPoolsOffering(pools []view.Pool, addr netip.Addr) (names []string) {
 	for _, p := range pools {
 		if p.Addresses.Contains(addr) && p.Parts.Offers(addr) {
 			names = append(names, p.Name)
@@ -193,7 +169,7 @@ func namesOfPoolsOffering(pools []Pool, addr netip.Addr) (names []string) {
 
 // fillFromJournal fills in the address's description from the journal of the node that leases the address.
 // That journal decides which pod gets the address next.
-func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *JournalEntry) {
+func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *view.JournalEntry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
 	case lease.Assigned:
@@ -265,14 +241,14 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 func (v *indexedRecords) findPodUsingPin(h lease.Holder) (pod string, exists bool) {
 	name := h.Key()
 	if h.EndsWithPod() {
-		return h.Name, v.podExists[name]
+		return h.Name, v.Pods[name] != nil
 	}
-	e := v.endpoints[name]
+	e := v.EffectiveEndpoint(name)
 	if e == nil {
-		return h.Name, h.Kind == lease.HolderPodName && v.podExists[name]
+		return h.Name, h.Kind == lease.HolderPodName && v.Pods[name] != nil
 	}
-	bearer, exists := v.Pods[e.PodUID]
-	return strings.TrimPrefix(bearer, h.Namespace+"/"), exists
+	pod, exists = v.podNames[e.PodUID]
+	return pod, exists
 }
 
 // fillFromPod fills in the address's description from a pod's SpiderEndpoint or status. It returns false if
@@ -330,7 +306,7 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 // factsAfterPod returns the facts that decide whether an address outlives the present pod. An owner that was not read
 // counts as wanting the pod.
 func (v *indexedRecords) factsAfterPod(h lease.Holder) keep.Facts {
-	f := keep.Facts{Endpoint: v.endpoints[h.Key()], MayBePlacing: true}
+	f := keep.Facts{Endpoint: v.EffectiveEndpoint(h.Key()), MayBePlacing: true}
 	if set, _, ok := identity.SplitStatefulSetPodName(h.Name); ok && !h.IsObject() && v.StatefulSets != nil {
 		f.Set = new(v.StatefulSets[h.Namespace+"/"+set])
 	}

@@ -5,25 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // No StatefulSet wants the pod, and its operator does.
 func TestAddressOfAnOperatorsPodIsWanted(t *testing.T) {
 	addr := netip.MustParseAddr("10.6.0.7")
-	b, err := lease.NewBlock(lease.BlockOf(addr))
-	if err != nil {
-		t.Fatal(err)
-	}
-	b.Hold(addr, lease.Identity{Namespace: "shop", Pod: "pg-2", Interface: "eth0"})
-	r := Records{
-		Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]keep.StatefulSet{},
-		Endpoints: []lease.Endpoint{{
-			Namespace: "shop", Pod: "pg-2", Sticky: true, EndsWith: lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"},
-			Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}},
-		}},
-	}
+	r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "pg-2", Interface: "eth0"})
+	r.setEndpoint(lease.Endpoint{
+		Namespace: "shop", Pod: "pg-2", Sticky: true, EndsWith: lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"},
+		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}},
+	})
 	got := r.DescribeAddresses(addr)[0]
 	if got.State != KeptForOwnersNextPod || !got.Wanted || !strings.HasPrefix(got.KeptBy, "Cluster shop/pg (") || !strings.Contains(got.KeptBy, "kubectl delete se pg-2 -n shop") {
 		t.Errorf("the answer is %+v", got)

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"go4.org/netipx"
+
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 )
 
 // PoolMap shows a pool of any size in a few rows of cells.
@@ -25,7 +27,7 @@ type MapRow struct {
 
 // MapOfPool returns the finest map whose leased and pinned addresses fit into mostRows rows of 2^rowBits cells. A cell
 // with several of them has the state of most. The time grows with these addresses, and not with the size of the pool.
-func (r *Records) MapOfPool(pool Pool, rowBits, mostRows int) (m PoolMap) {
+func (r *Records) MapOfPool(pool view.Pool, rowBits, mostRows int) (m PoolMap) {
 	ranges := pool.Addresses.Ranges()
 	if len(ranges) == 0 {
 		return m

@@ -9,6 +9,7 @@ import (
 	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 )
 
 // PoolUsage says how the addresses of a pool are used. The counts in Uses add up to the size of the pool.
@@ -29,12 +30,12 @@ type AddressCountInState struct {
 
 // UsageOfPool counts a pool's addresses by state, and lists up to count free addresses. Its time and memory grow
 // with the number of addresses in use, and not with the size of the pool.
-func (r *Records) UsageOfPool(pool Pool, count int) PoolUsage {
-	return r.UsageOfPools([]Pool{pool}, count)[0]
+func (r *Records) UsageOfPool(pool view.Pool, count int) PoolUsage {
+	return r.UsageOfPools([]view.Pool{pool}, count)[0]
 }
 
 // UsageOfPools is UsageOfPool for each pool, and reads the records only once.
-func (r *Records) UsageOfPools(pools []Pool, count int) []PoolUsage {
+func (r *Records) UsageOfPools(pools []view.Pool, count int) []PoolUsage {
 	index, taken, usages := newIndexedRecords(r), r.LeasedOrPinnedAddresses(nil), []PoolUsage{}
 	for _, pool := range pools {
 		var ofPool []netip.Addr
@@ -49,7 +50,7 @@ func (r *Records) UsageOfPools(pools []Pool, count int) []PoolUsage {
 	return usages
 }
 
-func (v *indexedRecords) usageOfPool(pool Pool, taken []netip.Addr, count int) PoolUsage {
+func (v *indexedRecords) usageOfPool(pool view.Pool, taken []netip.Addr, count int) PoolUsage {
 	counts := map[AddressCountInState]int64{}
 	for _, addr := range taken {
 		a := v.describeAddress(addr)
@@ -88,7 +89,7 @@ func (v *indexedRecords) usageOfPool(pool Pool, taken []netip.Addr, count int) P
 
 // CountFreeAddresses returns how many of a pool's addresses are neither leased, pinned nor reserved, so that
 // any node can lease them.
-func (r *Records) CountFreeAddresses(pool Pool) int64 {
+func (r *Records) CountFreeAddresses(pool view.Pool) int64 {
 	free := r.withoutReserved(pool.Addresses)
 	taken := r.LeasedOrPinnedAddresses(free)
 	return pool.Parts.Count(free) - int64(len(taken))

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -11,26 +12,6 @@ import (
 
 // InPool is the state of a subnet's address that a pool has, whether or not a pod uses it.
 const InPool AddressState = "pooled"
-
-// Origin names the subnet of a pool, and the application of an automatic pool.
-type Origin struct {
-	Subnet      string `json:"subnet,omitempty"`
-	Application string `json:"application,omitempty"`
-}
-
-// NewPool returns the addresses and the origin of a SpiderIPPool. The error says why the pool is invalid.
-func NewPool(stored *v2beta1.SpiderIPPool) (pool Pool, err error) {
-	pool = Pool{Name: stored.Name, Parts: stored.Spec.PerNode, Origin: Origin{Subnet: stored.Labels[application.LabelSubnet]}}
-	pool.Network, pool.Gateway, pool.IsDisabled = stored.Spec.Subnet, stored.Spec.Gateway, stored.Spec.Disable
-	if waiting := stored.Status.WaitingPodCount; waiting != nil {
-		pool.Waiting = *waiting
-	}
-	if application.IsAutomatic(stored) {
-		pool.Application = application.KeyOfPool(stored).Application.String()
-	}
-	pool.Addresses, err = stored.Spec.Addresses()
-	return pool, err
-}
 
 // SubnetSummary counts the addresses of a subnet.
 type SubnetSummary struct {
@@ -84,7 +65,7 @@ func (r *Records) DescribeSubnet(v *subnetview.Cluster, name string, taken []net
 	}
 	d := SubnetDescription{SubnetSummary: SummarizeSubnet(v, name), Pools: []PoolInSubnet{}, Shortages: v.ShortagesIn(name)}
 	for _, stored := range v.Divide(name).Pools {
-		pool, err := NewPool(stored)
+		pool, err := view.NewPool(stored)
 		p := PoolInSubnet{Name: pool.Name, Application: pool.Application, Ranges: []string{}, Used: used[pool.Name]}
 		if application.IsAutomatic(stored) {
 			p.Note, _ = v.ExplainOrphan(stored)
@@ -101,7 +82,7 @@ func (r *Records) DescribeSubnet(v *subnetview.Cluster, name string, taken []net
 
 // UsageOfSubnet counts the addresses of a subnet by state, and lists up to count that are free and in no pool.
 func (r *Records) UsageOfSubnet(d *subnetview.Division, count int) PoolUsage {
-	usage := r.UsageOfPool(Pool{Addresses: d.All.Without(subnetplan.Union(d.InPools, d.OfNodes)).IPSet()}, count)
+	usage := r.UsageOfPool(view.Pool{Addresses: d.All.Without(subnetplan.Union(d.InPools, d.OfNodes)).IPSet()}, count)
 	for _, u := range []AddressCountInState{{State: UsedByNodeInterface, Count: d.OfNodes.Count()}, {State: InPool, Count: d.InPools.Count()}} {
 		if u.Count > 0 {
 			usage.Uses = append(usage.Uses, u)

@@ -19,8 +19,8 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/streaming/pkg/httpstream"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 )
 
 const (
@@ -85,12 +85,12 @@ func (r *Reader) forEachAgent(ctx context.Context, agents []*corev1.Pod, ask fun
 }
 
 // FetchJournal returns the journal of an agent.
-func (r *Reader) FetchJournal(ctx context.Context, agent *corev1.Pod) ([]inventory.JournalEntry, error) {
+func (r *Reader) FetchJournal(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	text, err := r.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
 	if err != nil {
 		return nil, err
 	}
-	entries := []inventory.JournalEntry{}
+	entries := []view.JournalEntry{}
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, fmt.Errorf("the agent of node %s sends no journal: %w", agent.Spec.NodeName, err)
 	}

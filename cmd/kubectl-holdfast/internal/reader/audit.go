@@ -12,13 +12,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/audit"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -29,7 +26,7 @@ type AuditRecords struct {
 	Unchecked []string
 }
 
-// auditBuilder converts the snapshot for an audit.
+// auditBuilder reads what an audit needs beside the view.
 type auditBuilder struct {
 	*Reader
 	mu      sync.Mutex
@@ -39,74 +36,42 @@ type auditBuilder struct {
 // ReadForAudit reads the records for an audit. Pod addresses come from the pods' status, because a kubectl plugin
 // cannot read network namespaces.
 func (r *Reader) ReadForAudit(ctx context.Context) AuditRecords {
-	b := &auditBuilder{Reader: r}
-	s := &b.records.Snapshot
-	var pods []*corev1.Pod
+	b, l := &auditBuilder{Reader: r}, newAddressRecordsLoader(r)
 	var calls sync.WaitGroup
-	calls.Go(func() {
-		var err error
-		pods, err = r.pods(ctx, "", "", "")
-		s.Pods = convertForAudit(b, "pods", audit.KindPods, pods, err, audit.ConvertPod)
-	})
-	calls.Go(func() {
-		nodes, err := r.nodes(ctx, "")
-		s.Nodes = convertForAudit(b, "nodes", audit.KindNodes, nodes, err, func(n *corev1.Node) (audit.Node, error) {
-			return audit.Node{Name: n.Name, UID: string(n.UID), Object: n, Namespaces: []audit.NetworkNamespace{}}, nil
-		})
-	})
-	calls.Go(func() {
-		sets, err := r.statefulSets(ctx, "")
-		b.recordListFailure("StatefulSets", audit.KindStatefulSets, err)
-		for _, set := range sets {
-			s.StatefulSets = append(s.StatefulSets, audit.ConvertStatefulSet(set))
-		}
-	})
-	calls.Go(func() {
-		endpoints, err := r.endpoints(ctx, "", "")
-		s.Endpoints = convertForAudit(b, "SpiderEndpoints", audit.KindEndpoints, endpoints, err, audit.ConvertEndpoint)
-	})
-	calls.Go(func() {
-		pools, err := r.pools(ctx)
-		s.Pools = convertForAudit(b, "SpiderIPPools", audit.KindPools, pools, err, audit.ConvertPool)
-	})
-	calls.Go(func() {
-		blocks, err := r.blocks(ctx, "")
-		s.Blocks = convertForAudit(b, "IPBlocks", audit.KindBlocks, blocks, err, audit.ConvertBlock)
-	})
+	for _, load := range []func() error{
+		func() error { return l.loadPods(ctx, "", "") },
+		func() error { return l.loadAllNodes(ctx) },
+		func() error { return l.loadStatefulSets(ctx, "") },
+		func() error { return l.loadEndpoints(ctx, "", "") },
+		func() error {
+			pools, err := r.pools(ctx)
+			return l.store("SpiderIPPools", err, func() { l.found.SetPools(pools) })
+		},
+		func() error {
+			blocks, err := r.blocks(ctx, "")
+			return l.store("IPBlocks", err, func() { l.found.AddBlocks(blocks) })
+		},
+	} {
+		calls.Go(func() { b.recordUnseen(load()) })
+	}
 	calls.Go(func() { b.addVirtualMachineNames(ctx) })
 	settings, err := r.settings(ctx)
 	calls.Wait()
+	s := &b.records.Snapshot
+	s.Unseen, l.found.Warnings = append(s.Unseen, l.found.Warnings...), nil
 	b.recordUnseen(errors.Join(err, settings.invalid, s.ParseAgentSettings(settings.files["conf.yml"])))
+	b.recordUnseen(l.loadLabelsForPools(ctx))
+	s.Cluster, b.records.Unchecked = l.found.Cluster, append(b.records.Unchecked, l.found.Warnings...)
 	if err == nil {
 		b.addSubnets(ctx, settings)
 	}
 	b.addPoolsOfNetworks(ctx, settings)
-	b.noteUnknownNodes(ctx)
-	b.addSandboxes(pods)
+	if s.Nodes != nil {
+		s.Notes = affinity.UnknownNodeWarnings(s.StoredPools, s.Nodes)
+	}
+	s.SetHostsFromPodStatus()
 	b.addJournals(ctx)
 	return b.records
-}
-
-// convertForAudit converts the objects of a list, and records what could not be read or converted.
-func convertForAudit[T metav1.Object, R any](b *auditBuilder, kindName string, kind audit.ResourceKindSet, objects []T, listErr error, convert func(T) (R, error)) (records []R) {
-	b.recordListFailure(kindName, kind, listErr)
-	for _, object := range objects {
-		if record, err := convert(object); err != nil {
-			b.recordUnseen(fmt.Errorf("%s of the %s is invalid: %w", object.GetName(), kindName, err))
-		} else {
-			records = append(records, record)
-		}
-	}
-	return records
-}
-
-func (b *auditBuilder) recordListFailure(kindName string, kind audit.ResourceKindSet, err error) {
-	if err != nil {
-		b.recordUnseen(b.explainAPIError(kindName, err))
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.records.Missing |= kind
-	}
 }
 
 // recordUnseen records why something could not be read. It ignores nil.
@@ -129,27 +94,6 @@ func (b *auditBuilder) recordUnchecked(check string, err error) {
 	b.records.Unchecked = append(b.records.Unchecked, check+" are not checked: "+err.Error())
 }
 
-// addSandboxes gives each node a network namespace for each of its pods that may have a sandbox.
-func (b *auditBuilder) addSandboxes(pods []*corev1.Pod) {
-	byNode := map[string][]audit.NetworkNamespace{}
-	for _, o := range pods {
-		pod, _ := audit.ConvertPod(o) // The error is recorded already.
-		if pod.HostNetwork || pod.Node == "" || cluster.AllContainersFinished(o) {
-			continue
-		}
-		ns := audit.NetworkNamespace{Namespace: pod.Namespace, Pod: pod.Name, PodUID: pod.UID, FromStatus: true}
-		for _, a := range addressesInPodStatus(o) {
-			prefix, _ := a.Addr.Prefix(a.Addr.BitLen()) // A pod's status has no prefix lengths.
-			ns.Addresses = append(ns.Addresses, audit.InterfaceAddress{Interface: a.Holder.Interface, Prefix: prefix})
-		}
-		byNode[pod.Node] = append(byNode[pod.Node], ns)
-	}
-	for i := range b.records.Nodes {
-		n := &b.records.Nodes[i]
-		n.Namespaces = append(n.Namespaces, byNode[n.Name]...)
-	}
-}
-
 // addJournals reads the journals of all nodes. Only a node that is not meant to have an agent, and has no leases, gets
 // an empty journal without being asked.
 func (b *auditBuilder) addJournals(ctx context.Context) {
@@ -165,17 +109,17 @@ func (b *auditBuilder) addJournals(ctx context.Context) {
 	leases := map[string]bool{}
 	for _, block := range b.records.Blocks {
 		for _, l := range block.Leases {
-			leases[l.NodeUID] = true
+			leases[l.Node.UID] = true
 		}
 	}
 	needsAgent := sync.OnceValue(func() map[string]bool {
 		daemons.Sets, _ = b.daemonSets(ctx) // Without them, every node needs one.
 		return daemons.NodesThatNeedAnAgent()
 	})
-	byName := map[string]*audit.Node{}
+	byName := map[string]*audit.Host{}
 	var asked []*corev1.Pod
-	for i := range b.records.Nodes {
-		n := &b.records.Nodes[i]
+	for i := range b.records.Hosts {
+		n := &b.records.Hosts[i]
 		switch byName[n.Name] = n; {
 		case agents[n.Name] != nil:
 			asked = append(asked, agents[n.Name])
@@ -198,7 +142,7 @@ func (b *auditBuilder) addJournals(ctx context.Context) {
 }
 
 // fetchJournalUnlessTimedOutBefore is like FetchJournal, but fails at once for an agent that has timed out before.
-func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *corev1.Pod) ([]inventory.JournalEntry, error) {
+func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	if silent, ok := r.timedOutAgents.Load(agent.Spec.NodeName); ok {
 		return nil, silent.(*agentTimeoutError)
 	}
@@ -240,14 +184,12 @@ func (b *auditBuilder) addSubnets(ctx context.Context, settings *settings) {
 		return
 	}
 	v, l := settings.newSubnetView(), newAddressRecordsLoader(b.Reader)
-	for _, pool := range b.records.Pools {
-		v.Pools[pool.Name] = pool.Object
-	}
+	v.Pools = byName(b.records.StoredPools)
 	subnets, err := b.subnets(ctx)
 	if v.Subnets, err = byName(subnets), b.explainAPIError("SpiderSubnets", err); err == nil {
 		err = l.loadAddressUseAndApplications(ctx, v)
 	}
-	hasSubnets := slices.ContainsFunc(b.records.Pools, func(p audit.Pool) bool { return p.Object.Labels[application.LabelSubnet] != "" })
+	hasSubnets := slices.ContainsFunc(b.records.Pools, func(p view.Pool) bool { return p.Subnet != "" })
 	switch {
 	case err == nil:
 		b.records.Subnets, b.records.Unchecked = v, append(b.records.Unchecked, l.found.Warnings...)
@@ -269,16 +211,5 @@ func (b *auditBuilder) addPoolsOfNetworks(ctx context.Context, settings *setting
 			n.IPv6 = nil
 		}
 		b.records.Networks = append(b.records.Networks, audit.Network{Name: n.Name, IPv4: n.IPv4, IPv6: n.IPv6})
-	}
-}
-
-// noteUnknownNodes notes the names in the pools' spec.nodeName that no node has. Such a node may be yet to come.
-func (b *auditBuilder) noteUnknownNodes(ctx context.Context) {
-	var pools []*v2beta1.SpiderIPPool
-	for _, pool := range b.records.Pools {
-		pools = append(pools, pool.Object)
-	}
-	if nodes, err := b.nodes(ctx, ""); err == nil {
-		b.records.Notes = affinity.UnknownNodeWarnings(pools, nodes)
 	}
 }

@@ -12,9 +12,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/export"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
 // ExportNeeds says which objects an export needs besides pools, reservations, SpiderEndpoints and IPBlocks.
@@ -32,7 +30,6 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 		return nil, err
 	}
 	o := &export.Objects{Namespace: namespace}
-	// Manifests are read without types, so that they keep exactly the fields that are stored.
 	listInto := func(into *[]*unstructured.Unstructured, of schema.GroupVersionResource, namespace string) error {
 		return r.explainAPIError(of.Resource, kube.ForEachListed(ctx, client.Resource(of).Namespace(namespace).List, metav1.ListOptions{},
 			func(u *unstructured.Unstructured) { *into = append(*into, u) }))
@@ -41,26 +38,21 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 	calls := []func() error{
 		func() error { return listInto(&o.Pools, spiderpool.WithResource("spiderippools"), "") },
 		func() error { return listInto(&o.Reservations, spiderpool.WithResource("spiderreservedips"), "") },
-		func() (err error) {
-			o.Endpoints, err = r.endpoints(ctx, namespace, "")
+		func() error {
+			endpoints, err := r.endpoints(ctx, namespace, "")
+			o.View.AddEndpoints(endpoints)
 			return r.explainAPIError("spiderendpoints", err)
 		},
 		func() error {
 			blocks, err := r.blocks(ctx, "")
-			for _, b := range blocks {
-				o.Blocks = append(o.Blocks, ipblock.DecodeForCache(b))
-			}
+			o.View.AddBlocks(blocks)
 			return r.explainAPIError("ipblocks", err)
 		},
 	}
 	if needs.Pods {
 		calls = append(calls, func() error {
 			pods, err := r.pods(ctx, namespace, "", "")
-			for _, pod := range pods {
-				if p, ok := holder.PodOf(pod); ok {
-					o.Pods = append(o.Pods, p)
-				}
-			}
+			o.View.AddPods(pods)
 			return r.explainAPIError("pods", err)
 		})
 	}

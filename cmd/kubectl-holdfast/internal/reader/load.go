@@ -14,12 +14,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -33,7 +31,7 @@ type AddressRecords struct {
 	// Addresses lists, in order, the address that was looked up, or the addresses of the pod, pool or node.
 	Addresses []netip.Addr
 	// Origin is the subnet and application of the pool that was looked up.
-	Origin inventory.Origin
+	Origin view.Origin
 	// Warnings tell the operator which records are missing, and why.
 	Warnings []string
 }
@@ -46,8 +44,6 @@ type addressRecordsLoader struct {
 	found AddressRecords
 	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
 	askedNodes map[string]bool
-	// rawPools are the SpiderIPPools as the API server returned them.
-	rawPools []*v2beta1.SpiderIPPool
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
 	files *manifest.Files
 	// endpointsByNamespace holds the SpiderEndpoints by name, for each namespace that listEndpointsOnce has read.
@@ -95,32 +91,25 @@ func (l *addressRecordsLoader) addWarning(err error) {
 	})
 }
 
-// loadPools reads all SpiderIPPools and SpiderReservedIPs.
+// store calls add under the lock if a list could be read. what names the list for the operator.
+func (l *addressRecordsLoader) store(what string, err error, add func()) error {
+	if err == nil {
+		l.updateRecordsUnderLock(func(*AddressRecords) { add() })
+	}
+	return l.turnForbiddenIntoWarning(what, err)
+}
+
+// loadPools reads all SpiderIPPools and SpiderReservedIPs. It stores neither without the other.
 func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
 	pools, err := l.pools(ctx)
 	if err != nil {
 		return l.turnForbiddenIntoWarning("SpiderIPPools", err)
 	}
 	reserved, err := l.reservations(ctx)
-	if err != nil {
-		return l.turnForbiddenIntoWarning("SpiderReservedIPs", err)
-	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		f.Pools, l.rawPools = []inventory.Pool{}, pools
-		for _, stored := range pools {
-			f.Renumbering = append(f.Renumbering, renumber.RequestsIn(stored)...)
-			// An invalid pool is skipped, because no pod gets an address from it.
-			if pool, err := inventory.NewPool(stored); err == nil {
-				f.Pools = append(f.Pools, pool)
-			}
-		}
-		for _, stored := range reserved {
-			if set, _ := stored.Spec.Addresses(); set != nil && stored.DeletionTimestamp == nil {
-				f.Reserved = append(f.Reserved, inventory.Pool{Name: stored.Name, Addresses: set})
-			}
-		}
+	return l.store("SpiderReservedIPs", err, func() {
+		l.found.SetPools(pools)
+		l.found.SetReservations(reserved)
 	})
-	return nil
 }
 
 // loadBlocksOf reads the blocks that contain the addresses.
@@ -136,52 +125,28 @@ func (l *addressRecordsLoader) loadBlocksOf(ctx context.Context, addrs []netip.A
 		calls = append(calls, func() error {
 			stored, err := l.kinds.IPBlocks().Get(ctx, lease.Name(prefix), metav1.GetOptions{})
 			if apierrors.IsNotFound(err) && l.explainAPIError("", err) != ErrNotInstalled {
-				l.storeBlock(lease.Block{})
-				return nil
+				return l.store("IPBlocks", nil, func() { l.found.AddBlocks(nil) })
 			}
-			if err != nil {
-				return l.turnForbiddenIntoWarning("IPBlocks", err)
+			if err == nil {
+				if _, invalid := l.api.FromIPBlock(stored); invalid != nil {
+					return invalid
+				}
 			}
-			block, err := l.api.FromIPBlock(stored)
-			if err != nil {
-				return err
-			}
-			l.storeBlock(block)
-			return nil
+			return l.store("IPBlocks", err, func() { l.found.AddBlocks([]*v1alpha1.IPBlock{stored}) })
 		})
 	}
 	return runParallel(calls...)
 }
 
-// storeBlock adds an IPBlock to the records that were read. An empty lease.Block adds nothing, but still
-// records that the operator may read IPBlocks.
-func (l *addressRecordsLoader) storeBlock(b lease.Block) {
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		if f.Blocks == nil {
-			f.Blocks = map[netip.Prefix]lease.Block{}
-		}
-		if b.Prefix().IsValid() {
-			f.Blocks[b.Prefix()] = b
-		}
-	})
-}
-
-// loadBlocks reads the blocks that match a label selector.
+// loadBlocks reads the blocks that match a label selector, and warns of those that no agent can use.
 func (l *addressRecordsLoader) loadBlocks(ctx context.Context, selector string) error {
 	list, err := l.blocks(ctx, selector)
-	if err != nil {
-		return l.turnForbiddenIntoWarning("IPBlocks", err)
-	}
-	l.storeBlock(lease.Block{})
 	for _, stored := range list {
-		block, err := l.api.FromIPBlock(stored)
-		if err != nil {
+		if _, err := l.api.FromIPBlock(stored); err != nil {
 			l.addWarning(err)
-			continue
 		}
-		l.storeBlock(block)
 	}
-	return nil
+	return l.store("IPBlocks", err, func() { l.found.AddBlocks(list) })
 }
 
 // loadJournals reads the journals of the nodes. An agent that does not answer causes a warning for the
@@ -220,7 +185,7 @@ func (l *addressRecordsLoader) loadJournal(ctx context.Context, agent *corev1.Po
 	}
 	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		if f.Journals == nil {
-			f.Journals = map[string][]inventory.JournalEntry{}
+			f.Journals = map[string][]view.JournalEntry{}
 		}
 		f.Journals[agent.Spec.NodeName] = entries
 	})
@@ -238,42 +203,13 @@ func (l *addressRecordsLoader) loadEndpointsOnNode(ctx context.Context, node str
 }
 
 func (l *addressRecordsLoader) storeEndpoints(list []*v2beta1.SpiderEndpoint, err error) error {
-	if err != nil {
-		return l.turnForbiddenIntoWarning("SpiderEndpoints", err)
-	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		for _, stored := range list {
-			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
-			if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
-				f.Endpoints = append(f.Endpoints, e)
-			}
-		}
-	})
-	return nil
+	return l.store("SpiderEndpoints", err, func() { l.found.AddEndpoints(list) })
 }
 
 // loadPods reads the pods of a namespace that match a field selector.
 func (l *addressRecordsLoader) loadPods(ctx context.Context, namespace, fields string) error {
 	pods, err := l.pods(ctx, namespace, fields, "")
-	if err != nil {
-		return l.turnForbiddenIntoWarning("pods", err)
-	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(pods) })
-	return nil
-}
-
-// addPods records the pods and the addresses in their status. Even an empty list marks pods as read, which
-// distinguishes "no pods" from "pods could not be read".
-func (f *AddressRecords) addPods(pods []*corev1.Pod) {
-	if f.Pods == nil {
-		f.Pods = map[string]string{}
-	}
-	for _, pod := range pods {
-		f.Pods[identity.RuntimePodUID(pod)] = pod.Namespace + "/" + pod.Name
-		if p, ok := holder.PodOf(pod); ok && p.HasSandbox {
-			f.RunningPods = append(f.RunningPods, p)
-		}
-	}
+	return l.store("pods", err, func() { l.found.AddPods(pods) })
 }
 
 // addressesInPodStatus returns each address in a pod's status, with the pod and interface that have it. It returns
@@ -288,16 +224,29 @@ func addressesInPodStatus(pod *corev1.Pod) []holder.Evidence {
 // loadStatefulSets reads the StatefulSets of a namespace.
 func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace string) error {
 	list, err := l.statefulSets(ctx, namespace)
-	if err != nil {
-		return l.turnForbiddenIntoWarning("StatefulSets", err)
-	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		if f.StatefulSets == nil {
-			f.StatefulSets = map[string]keep.StatefulSet{}
-		}
-		for _, set := range list {
-			f.StatefulSets[set.Namespace+"/"+set.Name] = keep.StatefulSetOf(set)
+	return l.store("StatefulSets", err, func() { l.found.AddStatefulSets(list) })
+}
+
+func (l *addressRecordsLoader) loadAllNodes(ctx context.Context) error {
+	nodes, err := l.nodes(ctx, "")
+	return l.store("nodes", err, func() { l.found.Nodes = append([]*corev1.Node{}, nodes...) })
+}
+
+// loadNamespaceLabels reads the labels of all namespaces. selectors names the objects that need them.
+func (l *addressRecordsLoader) loadNamespaceLabels(ctx context.Context, selectors string) error {
+	namespaces, err := l.namespaces(ctx)
+	return l.store("all namespaces, which "+selectors+" select by their labels", err, func() {
+		l.found.NamespaceLabels = map[string]map[string]string{}
+		for _, n := range namespaces {
+			l.found.NamespaceLabels[n.Name] = n.Labels
 		}
 	})
-	return nil
+}
+
+// loadLabelsForPools reads the labels of all namespaces, if one of the loaded pools selects by them.
+func (l *addressRecordsLoader) loadLabelsForPools(ctx context.Context) error {
+	if !slices.ContainsFunc(l.found.StoredPools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.NamespaceAffinity != nil }) {
+		return nil
+	}
+	return l.loadNamespaceLabels(ctx, "pools")
 }

@@ -14,6 +14,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -45,14 +48,14 @@ func (r *Reader) RecordsOfAddress(ctx context.Context, addr netip.Addr, namespac
 const maxRequestsBeforeListingCluster = 16
 
 // loadAddressOwners reads the pods, SpiderEndpoints and StatefulSets that use or own the addresses in l.found. If
-// withJournals is set, it first reads the journals of the nodes that lease those addresses. The caller must
-// have loaded the IPBlocks.
+// withJournals is set, it first reads the journals of the nodes that lease those addresses, and their conflicts. The
+// caller must have loaded the IPBlocks.
 func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJournals bool) error {
 	if l.found.Blocks == nil && len(l.found.Endpoints) > 0 {
-		return l.loadStatefulSets(ctx, l.found.Endpoints[0].Namespace)
+		return l.loadStatefulSets(ctx, view.InOrder(l.found.Endpoints)[0].Namespace)
 	}
 	if withJournals {
-		if err := l.loadJournals(ctx, l.found.lesseeNames()...); err != nil {
+		if err := cmp.Or(l.loadJournals(ctx, l.found.lesseeNames()...), l.loadConflicts(ctx)); err != nil {
 			return err
 		}
 	}
@@ -70,12 +73,30 @@ func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJourna
 	return runParallel(slices.Collect(maps.Values(reads))...)
 }
 
+// loadConflicts reads all pods, if a pool or a pin shows that one of the addresses may have several.
+func (l *addressRecordsLoader) loadConflicts(ctx context.Context) error {
+	named := slices.DeleteFunc(slices.Clone(l.found.StoredPools), func(p *v2beta1.SpiderIPPool) bool { return !survey.NamesConflicts(p) })
+	if !slices.ContainsFunc(l.found.Addresses, func(addr netip.Addr) bool {
+		pin, _ := l.found.BlockOf(addr).PinAt(addr)
+		return pin.Holder().Kind == lease.HolderSeveralPods || len(survey.PoolsAround(named, addr)) > 0
+	}) {
+		return nil
+	}
+	err := runParallel(
+		func() error { return l.loadPods(ctx, metav1.NamespaceAll, "") },
+		func() error { return l.loadEndpoints(ctx, metav1.NamespaceAll, "") },
+		func() error { return l.loadAllNodes(ctx) },
+		func() error { return l.loadLabelsForPools(ctx) },
+	)
+	l.found.Conflicts = l.found.FindConflicts()
+	return err
+}
+
 // lesseeNames returns the names of the nodes that lease the addresses.
 func (f *AddressRecords) lesseeNames() []string {
 	nodes := map[string]bool{}
 	for _, addr := range f.Addresses {
-		b := f.Blocks[lease.BlockOf(addr)]
-		if node, ok := b.LesseeOf(addr); ok {
+		if node, ok := f.BlockOf(addr).LesseeOf(addr); ok {
 			nodes[node.Name] = true
 		}
 	}
@@ -85,10 +106,10 @@ func (f *AddressRecords) lesseeNames() []string {
 // planAddressOwnerRequests adds to the map requests the API calls that fetch an address's pod and owner. Each
 // key describes its call, so that a call is made only once even if several addresses need it.
 func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, addr netip.Addr, requests map[string]func() error) {
-	b := l.found.Blocks[lease.BlockOf(addr)]
+	b := l.found.BlockOf(addr)
 	node, leased := b.LesseeOf(addr)
 	journal, hasJournal := l.found.Journals[node.Name]
-	entry := slices.IndexFunc(journal, func(e inventory.JournalEntry) bool { return e.Addr == addr })
+	entry := slices.IndexFunc(journal, func(e view.JournalEntry) bool { return e.Addr == addr })
 	pin, pinned := b.PinAt(addr)
 	owners := func(namespace string) {
 		requests["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
@@ -136,7 +157,7 @@ func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*Add
 	if namespace != "" {
 		what += " in namespace " + namespace
 	}
-	if len(pods)+len(l.found.Endpoints) == 0 {
+	if len(pods)+len(l.found.EffectiveEndpoints()) == 0 {
 		return nil, &NotFoundError{what}
 	}
 	if err := l.loadAddressesOf(ctx, pods); err != nil || len(l.found.Addresses) > 0 {
@@ -170,12 +191,12 @@ func (r *Reader) RecordsOfWorkload(ctx context.Context, kind manifest.Kind, name
 	for _, pod := range pods {
 		isMember[pod.Namespace+"/"+pod.Name] = true
 	}
-	l.found.Endpoints = slices.DeleteFunc(l.found.Endpoints, func(e lease.Endpoint) bool {
-		set, _, _ := identity.SplitStatefulSetPodName(e.Pod)
-		isKept := kind.Kind == "StatefulSet" && set == name && e.Sticky && !identity.IsMachineEndpoint(&e)
-		return !isKept && !isMember[e.Namespace+"/"+e.Pod]
+	maps.DeleteFunc(l.found.Endpoints, func(key string, e view.Endpoint) bool {
+		set, _, _ := identity.SplitStatefulSetPodName(e.Name)
+		isKept := kind.Kind == "StatefulSet" && set == name && e.Record.Sticky && !identity.IsMachineEndpoint(&e.Record)
+		return !isKept && !isMember[key]
 	})
-	if len(pods)+len(l.found.Endpoints) == 0 {
+	if len(pods)+len(l.found.EffectiveEndpoints()) == 0 {
 		_, err := r.ReadWorkload(ctx, kind, cmp.Or(namespace, metav1.NamespaceDefault), name)
 		return &l.found, err
 	}
@@ -196,7 +217,7 @@ func (l *addressRecordsLoader) loadAddressesOf(ctx context.Context, pods []*core
 	if l.collectPodAddresses(pods); len(l.found.Addresses) == 0 {
 		return nil
 	}
-	l.found.addPods(pods)
+	l.found.AddPods(pods)
 	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
 		return err
 	}
@@ -244,7 +265,7 @@ func (l *addressRecordsLoader) collectPodAddresses(pods []*corev1.Pod) {
 			l.found.Addresses, isAdded[addr] = append(l.found.Addresses, addr), true
 		}
 	}
-	for _, e := range l.found.Endpoints {
+	for _, e := range l.found.EffectiveEndpoints() {
 		for _, a := range e.Addresses {
 			add(a.Addr)
 		}
@@ -301,25 +322,20 @@ func (r *Reader) RecordsOfNode(ctx context.Context, name string) (*AddressRecord
 // RecordsOfPool returns the records of a pool's leased or pinned addresses, and the pool itself. Only a
 // journal shows that a released address is not reusable yet. Unless withJournals is set, such an address is
 // therefore reported as held by its node.
-func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bool) (*AddressRecords, inventory.Pool, error) {
+func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bool) (*AddressRecords, view.Pool, error) {
 	l := newAddressRecordsLoader(r)
 	stored, err := r.kinds.IPPools().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, inventory.Pool{}, r.explainAPIError("pool "+name, err)
+		return nil, view.Pool{}, r.explainAPIError("pool "+name, err)
 	}
-	pool, err := inventory.NewPool(stored)
+	pool, err := view.NewPool(stored)
 	if l.found.Origin = pool.Origin; err != nil {
 		return nil, pool, fmt.Errorf("no pod gets an address of pool %s: %w", name, err)
 	}
-	err = runParallel(
-		func() error { return l.loadPools(ctx) },
-		func() error { return l.loadBlocks(ctx, "") },
-	)
-	if err == nil && l.found.Blocks == nil {
-		err = &forbiddenError{"IPBlocks, which have the addresses of pools"}
-	}
-	if err != nil {
+	if err := l.loadPoolsAndBlocks(ctx); err != nil {
 		return nil, pool, err
+	} else if l.found.Blocks == nil {
+		return nil, pool, &forbiddenError{"IPBlocks, which have the addresses of pools"}
 	}
 	switch {
 	case stored.Spec.Disable:
@@ -333,47 +349,41 @@ func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bo
 
 // RecordsOfAllPools returns the records of the leased or pinned addresses of all pools, without journals.
 func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error) {
-	l, err := r.loadAllPools(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var all netipx.IPSetBuilder
-	for _, pool := range l.found.Pools {
-		all.AddSet(pool.Addresses)
-	}
-	addresses, _ := all.IPSet() // Only invalid ranges are errors.
-	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
-	return &l.found, l.loadAddressOwners(ctx, false)
+	return r.recordsOfPoolsIn(ctx, netip.Prefix{})
 }
 
 // RecordsOfPrefix returns the records of the leased or pinned addresses in a prefix. Those of the pools that reach into it
 // are read too, so that these pools can be counted.
 func (r *Reader) RecordsOfPrefix(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
-	l, err := r.loadAllPools(ctx)
-	if err != nil {
+	found, err := r.recordsOfPoolsIn(ctx, prefix)
+	if err == nil {
+		found.Addresses = slices.DeleteFunc(found.Addresses, func(addr netip.Addr) bool { return !prefix.Contains(addr) })
+	}
+	return found, err
+}
+
+// recordsOfPoolsIn reads a prefix and the pools that reach into it. For the zero Prefix, it reads all pools without journals.
+func (r *Reader) recordsOfPoolsIn(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r)
+	if err := l.loadPoolsAndBlocks(ctx); err != nil {
 		return nil, err
+	} else if l.found.Pools == nil || l.found.Blocks == nil {
+		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of pools"}
 	}
 	var all netipx.IPSetBuilder
-	all.AddPrefix(prefix)
+	if prefix.IsValid() {
+		all.AddPrefix(prefix)
+	}
 	for _, pool := range l.found.Pools {
-		if pool.Addresses.OverlapsPrefix(prefix) {
+		if !prefix.IsValid() || pool.Addresses.OverlapsPrefix(prefix) {
 			all.AddSet(pool.Addresses)
 		}
 	}
 	addresses, _ := all.IPSet() // Only invalid ranges are errors.
 	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
-	err = l.loadAddressOwners(ctx, true)
-	l.found.Addresses = slices.DeleteFunc(l.found.Addresses, func(addr netip.Addr) bool { return !prefix.Contains(addr) })
-	return &l.found, err
+	return &l.found, l.loadAddressOwners(ctx, prefix.IsValid())
 }
 
-func (r *Reader) loadAllPools(ctx context.Context) (*addressRecordsLoader, error) {
-	l := newAddressRecordsLoader(r)
-	if err := runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadBlocks(ctx, "") }); err != nil {
-		return nil, err
-	}
-	if l.found.Pools == nil || l.found.Blocks == nil {
-		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of pools"}
-	}
-	return l, nil
+func (l *addressRecordsLoader) loadPoolsAndBlocks(ctx context.Context) error {
+	return runParallel(func() error { return l.loadPools(ctx) }, func() error { return l.loadBlocks(ctx, "") })
 }

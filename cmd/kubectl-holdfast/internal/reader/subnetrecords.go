@@ -33,21 +33,13 @@ func (r *Reader) RecordsOfSubnet(ctx context.Context, name string, withApplicati
 	}
 	v := settings.newSubnetView()
 	v.Subnets = subnets
-	calls := []func() error{
-		func() error { return l.loadPools(ctx) },
-		func() error { return l.loadBlocks(ctx, "") },
-		func() error { return l.loadAddressUse(ctx, v) },
-	}
-	if withApplications {
-		calls = append(calls, func() error { return l.loadApplications(ctx, v) })
-	}
-	if err := runParallel(calls...); err != nil {
+	if err := runParallel(func() error { return l.loadPoolsAndBlocks(ctx) }, func() error { return l.loadUseOfSubnets(ctx, v, withApplications) }); err != nil {
 		return nil, err
 	}
 	if l.found.Pools == nil || l.found.Blocks == nil {
 		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of subnets"}
 	}
-	v.Pools = byName(l.rawPools)
+	v.Pools = byName(l.found.StoredPools)
 	if name == "" {
 		return &SubnetRecords{&l.found, v}, nil
 	}

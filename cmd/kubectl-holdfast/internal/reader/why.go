@@ -75,8 +75,8 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 	if err != nil {
 		return nil, err
 	}
-	c.Pools = byName(l.rawPools)
-	for _, request := range l.found.Renumbering {
+	c.Pools = byName(l.found.StoredPools)
+	for _, request := range l.found.Renumbering() {
 		if block := l.found.Blocks[lease.BlockOf(request.Address)]; request.IsPending(&block) {
 			c.Renumbering[request.Address] = request.Describe()
 		}
@@ -244,7 +244,7 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 	}
 	known := false
 	var kept []why.CurrentAddress
-	for _, e := range l.found.Endpoints {
+	for _, e := range l.found.EffectiveEndpoints() {
 		if !e.Sticky && e.PodUID != string(pod.UID) {
 			continue
 		}

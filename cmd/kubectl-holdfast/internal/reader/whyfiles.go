@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -112,8 +113,8 @@ func applyNamespaces(c *why.PoolChoiceInputs, files *manifest.Files) {
 
 // applyPoolsAndReservations adds the pools and reservations of the files, in place of their stored versions.
 func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs, files *manifest.Files) {
-	replace := func(all []inventory.Pool, pool inventory.Pool) []inventory.Pool {
-		all = slices.DeleteFunc(all, func(p inventory.Pool) bool { return p.Name == pool.Name })
+	replace := func(all []view.Pool, pool view.Pool) []view.Pool {
+		all = slices.DeleteFunc(all, func(p view.Pool) bool { return p.Name == pool.Name })
 		if pool.Addresses == nil {
 			return all // The stored pool is invalid, and the files leave it so.
 		}
@@ -123,12 +124,12 @@ func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs
 	for _, pool := range pools {
 		addresses, _ := pool.Spec.Addresses()
 		c.Pools[pool.Name] = pool
-		l.found.Pools = replace(l.found.Pools, inventory.Pool{Name: pool.Name, Addresses: addresses, Parts: pool.Spec.PerNode})
+		l.found.Pools = replace(l.found.Pools, view.Pool{Name: pool.Name, Addresses: addresses, Parts: pool.Spec.PerNode})
 	}
 	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](files)
 	for _, reservation := range reservations {
 		addresses, _ := reservation.Spec.Addresses() // The rules have refused an invalid reservation.
-		l.found.Reserved = replace(l.found.Reserved, inventory.Pool{Name: reservation.Name, Addresses: addresses})
+		l.found.Reserved = replace(l.found.Reserved, view.Pool{Name: reservation.Name, Addresses: addresses})
 	}
 }
 

@@ -12,10 +12,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
@@ -80,7 +80,7 @@ func (l *addressRecordsLoader) applySubnets(ctx context.Context, c *why.PoolChoi
 	if isHidden && len(subnets)+len(namespaces) > 0 {
 		l.addWarning(err)
 	}
-	v.Pools = byName(l.rawPools)
+	v.Pools = byName(l.found.StoredPools)
 	earlier := v.Conflicts()
 	for _, subnet := range subnets {
 		v.Subnets[subnet.Name] = subnet
@@ -182,11 +182,11 @@ func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) er
 	needsController := false
 	for _, change := range v.ApplyPlans() {
 		name := cmp.Or(change.Is, change.Was).Name
-		l.found.Pools = slices.DeleteFunc(l.found.Pools, func(p inventory.Pool) bool { return p.Name == name })
+		l.found.Pools = slices.DeleteFunc(l.found.Pools, func(p view.Pool) bool { return p.Name == name })
 		if change.Is == nil {
 			continue
 		}
-		if pool, err := inventory.NewPool(change.Is); err == nil {
+		if pool, err := view.NewPool(change.Is); err == nil {
 			l.found.Pools = append(l.found.Pools, pool)
 		}
 		if len(change.Added) > 0 && inFiles[application.KeyOfPool(change.Is).Application] {

@@ -39,19 +39,23 @@ func IsMultus(name string, spec *corev1.PodSpec) bool {
 func checkPodsSurviveRestartOfCRIO(v *indexedSnapshot, report reportViolationFunc) {
 	hasCRIO, hasMultus, statusesAreLate := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, n := range v.Nodes {
-		hasCRIO[n.Name] = n.Object != nil && strings.HasPrefix(n.Object.Status.NodeInfo.ContainerRuntimeVersion, "cri-o://")
+		hasCRIO[n.Name] = strings.HasPrefix(n.Status.NodeInfo.ContainerRuntimeVersion, "cri-o://")
+	}
+	isNotReady := func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionFalse
 	}
 	for _, p := range v.Pods {
-		if showsMultus := p.InstallsMultus || p.StartedByMultus; showsMultus && p.Running {
-			hasMultus[p.Node] = true
+		if showsMultus := installsMultus(p.Pod) || p.Annotations[networkStatusAnnotation] != ""; showsMultus && isRunning(p) {
+			hasMultus[p.Spec.NodeName] = true
 		}
-		if p.InstallsMultus && p.NotReady {
-			statusesAreLate[p.Node] = true
+		if installsMultus(p.Pod) && slices.ContainsFunc(p.Status.Conditions, isNotReady) {
+			statusesAreLate[p.Spec.NodeName] = true
 		}
 	}
-	for _, p := range v.Pods {
-		if hasCRIO[p.Node] && hasMultus[p.Node] && !statusesAreLate[p.Node] && p.Running && !p.HostNetwork && !p.StartedByMultus {
-			report("pod %s/%s on node %s has started without Multus, so a restart of CRI-O would remove its eth0", p.Namespace, p.Name, p.Node)
+	for name, p := range v.Pods {
+		node := p.Spec.NodeName
+		if hasCRIO[node] && hasMultus[node] && !statusesAreLate[node] && isRunning(p) && !p.Spec.HostNetwork && p.Annotations[networkStatusAnnotation] == "" {
+			report("pod %s on node %s has started without Multus, so a restart of CRI-O would remove its eth0", name, node)
 		}
 	}
 }

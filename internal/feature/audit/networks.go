@@ -18,8 +18,8 @@ type Network struct {
 func checkPoolsOfNetworksExist(v *indexedSnapshot, report reportViolationFunc) {
 	staying := forecast.PoolsByName{}
 	for _, pool := range v.Pools {
-		if pool.Object != nil && pool.Object.DeletionTimestamp == nil {
-			staying[pool.Name] = pool.Object
+		if pool.Stored.DeletionTimestamp == nil {
+			staying[pool.Name] = pool.Stored
 		}
 	}
 	for _, n := range v.Networks {

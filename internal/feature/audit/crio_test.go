@@ -32,21 +32,18 @@ func TestPodsFromBeforeMultusAreNamedOnNodesWithCRIO(t *testing.T) {
 	} {
 		var node corev1.Node
 		node.Status.NodeInfo.ContainerRuntimeVersion = test.runtime
-		s := Snapshot{Nodes: []Node{{Name: "a", Object: &node}}}
+		node.Name = "a"
+		s := stored{Nodes: []Host{{Name: "a", Object: &node}}}
 		for _, text := range test.pods {
 			pod := corev1.Pod{Spec: corev1.PodSpec{NodeName: "a"}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}
 			pod.Namespace = "shop"
 			if err := yaml.Unmarshal([]byte(text), &pod); err != nil {
 				t.Fatal(err)
 			}
-			converted, err := ConvertPod(&pod)
-			if err != nil {
-				t.Fatal(err)
-			}
-			s.Pods = append(s.Pods, converted)
+			s.Pods = append(s.Pods, &pod)
 		}
 		var named []string
-		for _, v := range FindViolations(s) {
+		for _, v := range s.violations() {
 			if strings.Contains(v.Rule, "CRI-O") {
 				named = append(named, strings.Fields(v.Detail)[1])
 			}

@@ -46,15 +46,14 @@ func checkApplicationsHaveAddresses(v *indexedSnapshot, report reportViolationFu
 
 // checkAddressesAreInTheirAutomaticPools finds pods that a firewall rule for their application's pool would miss.
 func checkAddressesAreInTheirAutomaticPools(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Endpoints {
-		e := &v.Endpoints[i]
-		for _, a := range e.Addresses {
+	for name, addresses := range v.listed {
+		for _, a := range addresses {
 			addr, pool := a.Prefix.Addr(), v.Subnets.Pools[a.Pool]
-			_, isLeased := v.lesseeUIDs[addr]
+			_, isLeased := v.BlockOf(addr).LesseeOf(addr)
 			_, isPinned := v.pins[addr]
 			isTaken := isLeased || isPinned // An endpoint may outlast its lease.
 			if isTaken && pool != nil && application.IsAutomatic(pool) && !pool.Spec.Has(addr) {
-				report("%s has %s, which is no longer in its automatic pool %s", e.namespacedName(), addr, pool.Name)
+				report("%s has %s, which is no longer in its automatic pool %s", name, addr, pool.Name)
 			}
 		}
 	}

@@ -13,9 +13,9 @@ func TestSettleWaitsForStatusToFollow(t *testing.T) {
 		take := func(context.Context) Snapshot {
 			s := good()
 			if time.Since(start) < 5*time.Second {
-				s.Pools[0].AllocatedCount = 0
+				*s.Pools[0].Status.AllocatedIPCount = 0
 			}
-			return *s
+			return s.snapshot()
 		}
 		if found := WaitUntilConsistent(t.Context(), 30*time.Second, take); len(found) > 0 {
 			t.Errorf("found %v", found)
@@ -31,8 +31,8 @@ func TestSettleReportsWhatStays(t *testing.T) {
 		start := time.Now()
 		found := WaitUntilConsistent(t.Context(), 30*time.Second, func(context.Context) Snapshot {
 			s := good()
-			s.Pools[0].TotalCount = 0
-			return *s
+			*s.Pools[0].Status.TotalIPCount = 0
+			return s.snapshot()
 		})
 		if len(found) != 1 || found[0].Rule != "a pool's status tells its use" {
 			t.Errorf("found %v", found)
@@ -51,7 +51,7 @@ func TestSettleDoesNotWaitOutADoubleUse(t *testing.T) {
 			if taken++; taken == 1 {
 				s.Nodes[1].Namespaces[0].Addresses = s.Nodes[0].Namespaces[0].Addresses
 			}
-			return *s
+			return s.snapshot()
 		})
 		if taken != 1 || len(found) == 0 || found[0].Rule != "one address, one pod" {
 			t.Errorf("after %d snapshots found %v", taken, found)

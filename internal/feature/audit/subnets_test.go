@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"net/netip"
 	"slices"
 	"testing"
 
@@ -18,21 +17,19 @@ func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "auto", Labels: map[string]string{application.LabelName: "web"}},
 		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1"}},
 	}
-	s := Snapshot{
-		Subnets: &subnetview.Cluster{Pools: map[string]*v2beta1.SpiderIPPool{"auto": pool}},
-		Blocks:  []Block{{Leases: []Lease{{Addrs: []netip.Addr{netip.MustParseAddr("10.6.0.1"), netip.MustParseAddr("10.6.0.2")}}}}},
+	s := good() // Its block leases the addresses up to 10.6.0.4.
+	s.Subnets, s.Endpoints = &subnetview.Cluster{Pools: map[string]*v2beta1.SpiderIPPool{"pool": pool}}, nil
+	for name, prefix := range map[string]string{"inside": "10.6.0.1/16", "dropped": "10.6.0.2/16", "released": "10.6.0.5/16"} {
+		s.Endpoints = append(s.Endpoints, endpoint(name, name, "a", "Deployment", prefix))
 	}
-	for name, prefix := range map[string]string{"inside": "10.6.0.1/16", "dropped": "10.6.0.2/16", "released": "10.6.0.3/16"} {
-		s.Endpoints = append(s.Endpoints, Endpoint{Namespace: "shop", Name: name, Addresses: []EndpointAddress{{"eth0", netip.MustParsePrefix(prefix), "auto"}}})
-	}
-	found := slices.DeleteFunc(FindViolations(s), func(v Violation) bool { return v.Rule != "a pod is in its automatic pool" })
-	if len(found) != 1 || found[0].Detail != "shop/dropped has 10.6.0.2, which is no longer in its automatic pool auto" {
+	found := slices.DeleteFunc(s.violations(), func(v Violation) bool { return v.Rule != "a pod is in its automatic pool" })
+	if len(found) != 1 || found[0].Detail != "ns/dropped has 10.6.0.2, which is no longer in its automatic pool auto" {
 		t.Errorf("found %v", found)
 	}
 }
 
 // addSubnet makes the pool of a good snapshot an automatic pool of the subnet lan.
-func addSubnet(s *Snapshot) *subnetview.Cluster {
+func addSubnet(s *stored) *subnetview.Cluster {
 	web := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}}
 	pool := subnetdemand.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "pool", "10.6.0.0/16", v2beta1.Ranges{"10.6.0.1-10.6.0.10"}
@@ -48,7 +45,7 @@ func TestKeptPoolWithoutItsApplicationIsNoViolation(t *testing.T) {
 	v := addSubnet(s)
 	v.Listed = map[subnetview.Listing]bool{{Kind: application.KeyOfPool(v.Pools["pool"]).Application.GroupKind()}: true}
 	v.Pools["pool"].Labels[application.LabelUID], v.Pools["pool"].Labels[application.LabelReclaim] = "1", "false"
-	if found := FindViolations(*s); len(found) > 0 {
+	if found := s.violations(); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }

@@ -3,8 +3,6 @@ package audit
 import (
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 )
@@ -12,29 +10,15 @@ import (
 // perNodePools iterates over the pools that have a part for each node.
 func (v *indexedSnapshot) perNodePools(yield func(pernode.Pool) bool) {
 	for _, p := range v.Pools {
-		if p.Object == nil {
-			continue
-		}
-		if pool, ok := pernode.Parse(p.Object); ok && !yield(pool) {
+		if pool, ok := pernode.Parse(p.Stored); ok && !yield(pool) {
 			return
 		}
 	}
 }
 
-// nodeObjects returns the Nodes whose labels the snapshot has.
-func (v *indexedSnapshot) nodeObjects() (nodes []*corev1.Node) {
-	for _, n := range v.Nodes {
-		if n.Object != nil {
-			nodes = append(nodes, n.Object)
-		}
-	}
-	return nodes
-}
-
 func checkNodesHaveParts(v *indexedSnapshot, report reportViolationFunc) {
-	nodes := v.nodeObjects()
 	for pool := range v.perNodePools {
-		for _, node := range nodes {
+		for _, node := range v.Nodes {
 			if reason := pool.WhyMissing(node); reason != "" {
 				report("node %s has no part of pool %s: %s", node.Name, pool.Name, reason)
 			}
@@ -43,9 +27,8 @@ func checkNodesHaveParts(v *indexedSnapshot, report reportViolationFunc) {
 }
 
 func checkOneNodePerPart(v *indexedSnapshot, report reportViolationFunc) {
-	nodes := v.nodeObjects()
 	for pool := range v.perNodePools {
-		for number, names := range pool.SharedNumbers(nodes) {
+		for number, names := range pool.SharedNumbers(v.Nodes) {
 			report("the nodes %s have number %d, and share a part of pool %s", strings.Join(names, ", "), number, pool.Name)
 		}
 	}
@@ -55,10 +38,10 @@ func checkOneNodePerPart(v *indexedSnapshot, report reportViolationFunc) {
 // machines, which keep their addresses wherever they run.
 func checkPodsAreInTheirNodesParts(v *indexedSnapshot, report reportViolationFunc) {
 	for pool := range v.perNodePools {
-		for i := range v.Nodes {
-			node := &v.Nodes[i]
+		for i := range v.Hosts {
+			node := &v.Hosts[i]
 			for e := range node.assignedJournalEntries {
-				if node.Object == nil || e.BelongsToVirtualMachine() || !v.pools[pool.Name].Range.Contains(e.Addr) {
+				if node.Object == nil || e.BelongsToVirtualMachine() || !v.pools[pool.Name].Addresses.Contains(e.Addr) {
 					continue
 				}
 				if former, ok := pool.FormerNumber(node.Object, e.Addr); ok {

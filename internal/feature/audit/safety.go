@@ -1,9 +1,12 @@
 package audit
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -13,12 +16,23 @@ func checkAllRecordsReadable(v *indexedSnapshot, report reportViolationFunc) {
 	for _, what := range v.Unseen {
 		report("%s", what)
 	}
-	if len(v.Nodes) == 0 {
+	for _, e := range v.Endpoints {
+		if e.Err != nil && len(e.Stored.Status.Current.IPs) > 0 { // A tenant may write the spec.
+			report("%s of the SpiderEndpoints is invalid: %v", e.Name, e.Err)
+		}
+	}
+	for _, pool := range v.StoredPools {
+		_, err := pool.Spec.Addresses()
+		if _, status := v2beta1.DecodeAllocations(pool.Status.AllocatedIPs); cmp.Or(err, status) != nil {
+			report("%s of the SpiderIPPools is invalid: %v", pool.Name, cmp.Or(err, status))
+		}
+	}
+	if len(v.Hosts) == 0 {
 		report("no node was seen")
 	}
 	seen := map[string]bool{}
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		if n.Namespaces == nil {
 			report("node %s: its network namespaces were not seen", n.Name)
 		}
@@ -29,23 +43,28 @@ func checkAllRecordsReadable(v *indexedSnapshot, report reportViolationFunc) {
 			ns := &n.Namespaces[j]
 			addressesSeen := ns.FromStatus || len(ns.Addresses) > 0
 			if p := v.podOf(ns); p != nil && addressesSeen {
-				seen[p.UID] = true
+				seen[nameOf(p)] = true
 			}
 		}
 	}
-	for i := range v.Pods {
-		if p := &v.Pods[i]; p.Running && !p.HostNetwork && !seen[p.UID] {
-			report("%s runs on %s, but no address was seen in a network namespace of it", p.namespacedName(), p.Node)
+	for name, p := range v.Pods {
+		if isRunning(p) && !p.Spec.HostNetwork && !seen[name] {
+			report("%s runs on %s, but no address was seen in a network namespace of it", name, p.Spec.NodeName)
 		}
 	}
 }
 
 // checkOnePodPerAddress checks Holdfast's first promise: two pods never have the same address.
 func checkOnePodPerAddress(v *indexedSnapshot, report reportViolationFunc) {
+	for _, c := range v.conflicts {
+		if c.Host == "" {
+			report("%s is held by %q", c.Addr, c.Parties())
+		}
+	}
 	holders := map[netip.Addr][]string{}
-	machines := map[netip.Addr]map[string]bool{}
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	machines, fromStatus := map[netip.Addr]map[string]bool{}, false
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		for j := range n.Namespaces {
 			ns := &n.Namespaces[j]
 			if ns.FromStatus {
@@ -61,13 +80,13 @@ func checkOnePodPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 				if machines[addr] == nil {
 					machines[addr] = map[string]bool{}
 				}
-				machines[addr][v.virtualMachineInNetns(ns)] = true
+				machines[addr][v.virtualMachineInNetns(ns)], fromStatus = true, ns.FromStatus
 			}
 		}
 	}
 	for addr, h := range holders {
-		migrates := len(machines[addr]) == 1 && !machines[addr][""] // Both pods run the same virtual machine.
-		if len(h) > 1 && !migrates {
+		migrates := len(machines[addr]) == 1 && !machines[addr][""]                                        // Both pods run the same virtual machine.
+		if len(h) > 1 && !migrates && (!fromStatus || len(survey.PoolsAround(v.StoredPools, addr)) == 0) { // The others are conflicts.
 			report("%s is held by %q", addr, h)
 		}
 	}
@@ -76,41 +95,24 @@ func checkOnePodPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 // virtualMachineInNetns returns the "namespace/name" of the virtual machine that runs in a network namespace,
 // or "".
 func (v *indexedSnapshot) virtualMachineInNetns(n *NetworkNamespace) string {
-	if p := v.podOf(n); p != nil && p.Machine != "" {
-		return p.addressOwnerName()
+	if p := v.podOf(n); p != nil && machineOf(p) != "" {
+		return addressOwnerOf(p)
 	}
 	return ""
 }
 
-// checkNoDuplicateLeaseOrPin checks that no address is leased to two nodes or pinned twice.
-func checkNoDuplicateLeaseOrPin(v *indexedSnapshot, report reportViolationFunc) {
-	leased, pinned := map[netip.Addr]string{}, map[netip.Addr]string{}
-	for _, b := range v.Blocks {
-		if b.Prefix != lease.BlockOf(b.Prefix.Addr()) || b.Name != lease.Name(b.Prefix) {
-			report("block %s covers %s, which is not what its name says", b.Name, b.Prefix)
-		}
-		for _, l := range b.Leases {
-			for _, a := range l.Addrs {
-				if other, twice := leased[a]; twice {
-					report("%s is leased to %s and to %s", a, other, l.Node)
-				}
-				leased[a] = l.Node
-				checkInsideBlock(b, a, "lease", report)
-			}
-		}
-		for _, p := range b.Pins {
-			if other, twice := pinned[p.Addr]; twice {
-				report("%s is pinned for %s and for %s", p.Addr, other, p.Pod)
-			}
-			pinned[p.Addr] = p.Pod
-			checkInsideBlock(b, p.Addr, "pin", report)
+func checkNoPodHasAddressOfHost(v *indexedSnapshot, report reportViolationFunc) {
+	for _, c := range v.conflicts {
+		if c.Host != "" && !c.MayBeRouter {
+			report("%s is held by %q", c.Addr, c.Parties())
 		}
 	}
 }
 
-func checkInsideBlock(b Block, addr netip.Addr, recordKind string, report reportViolationFunc) {
-	if !b.Prefix.Contains(addr) {
-		report("block %s has a %s of %s, which lies outside", b.Name, recordKind, addr)
+// checkBlocksAreValid reports a block that leases or pins an address twice, or has one that lies outside.
+func checkBlocksAreValid(v *indexedSnapshot, report reportViolationFunc) {
+	for name, b := range v.InvalidBlocks {
+		report("block %s is invalid: %v", name, b.Err)
 	}
 }
 
@@ -118,8 +120,8 @@ func checkInsideBlock(b Block, addr netip.Addr, recordKind string, report report
 // could then give the address to a pod.
 func checkOneAssignmentPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 	on := map[netip.Addr][]string{}
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		n.assignedJournalEntries(func(e *lease.Entry) bool {
 			if e.Moved {
 				return true

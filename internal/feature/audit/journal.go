@@ -7,8 +7,8 @@ import (
 // checkPodAddressesAssigned checks that the journal of a pod's node assigns each of the pod's addresses to
 // that pod.
 func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		if n.Journal == nil {
 			continue // checkAllRecordsReadable reports the missing journal.
 		}
@@ -21,7 +21,7 @@ func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 	}
 }
 
-func checkJournalAssignsPodAddress(n *Node, ns *NetworkNamespace, a InterfaceAddress, report reportViolationFunc) {
+func checkJournalAssignsPodAddress(n *Host, ns *NetworkNamespace, a InterfaceAddress, report reportViolationFunc) {
 	addr := a.Prefix.Addr()
 	e := n.journalEntry(addr)
 	switch {
@@ -43,8 +43,8 @@ func entryNamesDifferentSandbox(e *lease.Entry, ns *NetworkNamespace) bool {
 
 // checkNoAddressLeaked reports leaked addresses, which a journal assigns but no pod has.
 func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		n.assignedJournalEntries(func(e *lease.Entry) bool {
 			if !n.podHasAssignedAddress(e) {
 				report("the journal of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
@@ -54,7 +54,7 @@ func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
 	}
 }
 
-func (n *Node) podHasAssignedAddress(e *lease.Entry) bool {
+func (n *Host) podHasAssignedAddress(e *lease.Entry) bool {
 	for _, ns := range n.Namespaces {
 		if ns.FromStatus && ns.PodUID == e.Owner.PodUID {
 			return true // The pod's status may not list the address yet.
@@ -74,36 +74,35 @@ func (n *Node) podHasAssignedAddress(e *lease.Entry) bool {
 // checkJournalAddressesAreLeased checks that a node leases every address in its journal. Otherwise the node's
 // agent could assign an address that a pod on another node has.
 func checkJournalAddressesAreLeased(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
+	for i := range v.Hosts {
+		n := &v.Hosts[i]
 		for _, e := range n.Journal {
 			if e.Moved {
 				continue // The address has followed its StatefulSet pod or virtual machine to another node.
 			}
-			if v.lesseeUIDs[e.Addr] != n.UID {
-				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.describeLessee(e))
+			if lessee, _ := v.BlockOf(e.Addr).LesseeOf(e.Addr); lessee.UID != n.UID {
+				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.describeLessee(lessee.UID))
 			}
 		}
 	}
 }
 
-func (v *indexedSnapshot) describeLessee(e lease.Entry) string {
-	uid, leased := v.lesseeUIDs[e.Addr]
+func (v *indexedSnapshot) describeLessee(uid string) string {
 	switch {
-	case !leased:
+	case uid == "":
 		return "no node"
-	case v.nodes[uid] == nil:
+	case v.hosts[uid] == nil:
 		return "a node that does not exist (UID " + uid + ")"
 	}
-	return v.nodes[uid].Name
+	return v.hosts[uid].Name
 }
 
 // checkLeasingNodesExist reports leases of nodes that no longer exist, because no pod can get those addresses.
 func checkLeasingNodesExist(v *indexedSnapshot, report reportViolationFunc) {
 	for _, b := range v.Blocks {
 		for _, l := range b.Leases {
-			if n := v.nodes[l.NodeUID]; n == nil || n.Name != l.Node {
-				report("block %s leases %d addresses to %s (UID %s), and there is no such node", b.Name, len(l.Addrs), l.Node, l.NodeUID)
+			if n := v.hosts[l.Node.UID]; n == nil || n.Name != l.Node.Name {
+				report("block %s leases %d addresses to %s (UID %s), and there is no such node", lease.Name(b.Prefix()), l.Addrs.Len(), l.Node.Name, l.Node.UID)
 			}
 		}
 	}
