@@ -134,14 +134,22 @@ func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, 
 		name := bounded.Name(ifname)
 		for _, other := range []func(netip.Addr) bool{netip.Addr.Is6, netip.Addr.Is4} {
 			list := slices.DeleteFunc(slices.Clone(all), other)
+			isWhole := ifname == selection.AnyInterface && wantsWholePlainList(annotations, len(list), wants)
 			for i, addr := range list {
-				if wants(i, len(list)) {
+				if isWhole || wants(i, len(list)) {
 					asked[addr] = name
 				}
 			}
 		}
 	}
 	return asked, nil
+}
+
+// wantsWholePlainList reports whether a plain list has as many addresses as the pod's networks need for all wanted
+// ordinals. Only the pools tell which ordinal of which interface gets each.
+func wantsWholePlainList(annotations map[string]string, length int, wants func(i, length int) bool) bool {
+	networks := len(selection.NamedNetworks(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}, ""))
+	return networks > 1 && length%networks == 0 && wants(0, length/networks) && wants(length/networks-1, length/networks)
 }
 
 // validateStaticAddresses rejects the requested addresses that another pod uses or that are pinned to it. It
@@ -196,7 +204,7 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 		}
 		for _, override := range list.Items[0].Status.Addresses() {
 			maps.DeleteFunc(asked, func(addr netip.Addr, named string) bool {
-				sameInterface := named == ifname || hashed[named] == ifname
+				sameInterface := named == ifname || hashed[named] == ifname || named == selection.AnyInterface
 				return sameInterface && addr.Is4() == override.Is4()
 			})
 		}

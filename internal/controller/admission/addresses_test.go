@@ -26,6 +26,9 @@ func (s *server) addresses(t *testing.T, _ *server) {
 	s.endpoint(t, "gateway-77", "worker-1", "p", "10.77.0.2")
 	workload := func(kind, name, addresses string) string {
 		annotated := fmt.Sprintf(`annotations: {holdfast.dev/addresses: '{"eth0": [%s]}'}`, addresses)
+		if list, isPlain := strings.CutPrefix(addresses, "in a and b: "); isPlain {
+			annotated = fmt.Sprintf(`annotations: {holdfast.dev/addresses: '%s', k8s.v1.cni.cncf.io/networks: 'a,b'}`, list)
+		}
 		const spec = `spec: {containers: [{name: c, image: i}]}`
 		if kind == "Pod" {
 			return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, %s}, %s}`, name, annotated, spec)
@@ -41,6 +44,10 @@ func (s *server) addresses(t *testing.T, _ *server) {
 		{"Pod", "gateway-78", `"10.77.0.2"`, "10.77.0.2 is taken by pod default/gateway-77"},
 		{"Pod", "gateway-78", `"10.77.0.11"`, "10.77.0.11 is taken by node worker-1"},
 		{"Pod", "gateway-78", `"10.77.0.9"`, ""},
+		{"Pod", "gateway-78", "in a and b: 10.78.0.1, 10.77.0.2", "10.77.0.2 is taken"},
+		{"StatefulSet", "web", "in a and b: 10.78.0.1, 10.78.0.2, 10.77.0.3, 10.77.0.2", "10.77.0.2 is taken"},
+		{"StatefulSet", "web", "in a and b: 10.78.0.1, 10.78.0.2, 10.78.0.3, 10.77.0.3, 10.77.0.4, 10.77.0.2", ""},
+		{"Pod", "gateway-78", "in a and b: 10.78.0.01", "leading zeros"},
 	} {
 		path := "/apis/apps/v1/namespaces/default/statefulsets"
 		if test.kind == "Pod" {
