@@ -136,7 +136,8 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/feature/subnets/autopools/client.go": "FuzzObject",
 		"internal/feature/netpolicy/admission.go":  "FuzzPolicyAndNetwork",
 		"internal/controller/admission/handler.go": "FuzzHandler", "internal/controller/admission/edits.go": "FuzzHandler",
-		"internal/controller/admission/shape.go": "FuzzHandler", "internal/controller/admission/leaving.go": "FuzzDecoding",
+		"internal/controller/admission/spelling.go": "FuzzSpelling",
+		"internal/controller/admission/shape.go":    "FuzzHandler", "internal/controller/admission/leaving.go": "FuzzDecoding",
 	}
 	existing, err := exec.CommandContext(t.Context(), root+"tools/fuzz", "--list").Output()
 	if err != nil {

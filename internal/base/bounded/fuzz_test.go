@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
@@ -68,7 +69,18 @@ func FuzzPod(f *testing.F) {
 		}
 	}, seed{"0a", ",b/a@c", ""}, seed{"0[", `{"name":"a","cni-args":{"ips":[]}},`, `{"name":"a"}]`}, seed{`1{"name":"a","ips":["10.6.0.1"`, `,"::1"`, "]}"},
 		seed{`2{"ipv4":["a"`, `,"*"`, "]}"}, seed{"3[", "{},", "{}]"}, seed{"4[", `{"dst":"::/0","gw":"::1"},`, "{}]"}, seed{`5{"eth0":["10.6.0.1"`, `,"::1"`, "]}"},
-		seed{`6{"ipv4":["a"`, `,""`, "]}"}, seed{"7[", "0,", "0]"}, seed{`8{"required":[[]`, `,["a"]`, "]}"}, seed{`9["a"`, `,"?"`, "]"})
+		seed{"510.6.0.1", ", ::1", ""}, seed{`6{"ipv4":["a"`, `,""`, "]}"}, seed{"7[", "0,", "0]"}, seed{`8{"required":[[]`, `,["a"]`, "]}"}, seed{`9["a"`, `,"?"`, "]"})
+}
+
+func FuzzSpelling(f *testing.F) {
+	boundedtest.Fuzz(f, func(t *testing.T, text string) {
+		if first := admission.Respell([]byte(text)); len(first.Errs) == 0 {
+			if again := admission.Respell(first.Object); len(again.Warnings)+len(again.Errs) > 0 {
+				t.Errorf("the stored form is not final: %.200v %.200v", again.Warnings, again.Errs)
+			}
+		}
+	}, seed{`{"spec":{"subnet":"FD00::/64","gateway":"fd00::1/64","ips":["fd00::/112`, ", FD00::2 - f", `"]}}`},
+		seed{`{"spec":{"ips":["10.6.0.0/16"],"routes":[`, `{"dst":"10.7.0.0/255.255.0.0","gw":"10.6.0.9"},`, "{}]}}"}, seed{`{"spec":{"excludeIPs":[`, `"10.6.0.1-9",`, "0]}}"})
 }
 
 func FuzzNetworkStatus(f *testing.F) {

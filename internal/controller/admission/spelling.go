@@ -18,8 +18,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/spelling"
 )
 
-// maxSpellingWarnings limits the values of one object whose stored form is shown.
-const maxSpellingWarnings = 10
+const (
+	// maxSpellingWarnings limits the values of one object whose stored form is shown.
+	maxSpellingWarnings = 10
+	// maxRanges and maxRoutes are the schema's limits. A longer list is left for the schema to refuse.
+	maxRanges, maxRoutes = 2048, 256
+)
 
 // Respelled is a pool, a subnet or a reservation with its addresses in the form that the schema takes.
 type Respelled struct {
@@ -45,7 +49,7 @@ func Respell(raw []byte) Respelled {
 	subnet := r.respellNetwork(r.spec, "subnet", at)
 	routers := []netip.Addr{r.respellRouter(r.spec, "gateway", at, subnet)}
 	routes, _ := r.spec["routes"].([]any)
-	for i := range routes {
+	for i := range min(len(routes), maxRoutes) {
 		route, _ := routes[i].(map[string]any)
 		if dst, _ := route["dst"].(string); !isPrefix(dst) { // The schema takes any address of the network here.
 			r.respellNetwork(route, "dst", at.Child("routes").Index(i))
@@ -135,6 +139,14 @@ func (r *Respelled) respellRouter(fields map[string]any, key string, parent *fie
 // respellRanges rewrites a list of ranges. A network in it stands for its addresses without those of notForPods.
 func (r *Respelled) respellRanges(key string, notForPods []netip.Addr) {
 	items, _ := r.spec[key].([]any)
+	count := len(items)
+	for _, item := range items {
+		typed, _ := item.(string)
+		count += strings.Count(typed, ",")
+	}
+	if count == 0 || count > maxRanges {
+		return
+	}
 	var stored []any
 	for i, item := range items {
 		typed, _ := item.(string)
@@ -150,9 +162,7 @@ func (r *Respelled) respellRanges(key string, notForPods []netip.Addr) {
 			stored = append(stored, text)
 		}
 	}
-	if len(items) > 0 {
-		r.spec[key] = stored
-	}
+	r.spec[key] = stored
 }
 
 // rangesOfItem returns the stored form of an item, which may have several parts with commas between them.
