@@ -82,6 +82,8 @@ func webhookClaims(t *testing.T, c *chart) {
 			"mutating/spiderreservedips.holdfast.dev":     ignore,
 			"mutating/spidersubnets.holdfast.dev":         ignore,
 			"validating/addresses.holdfast.dev":           ignore,
+			"validating/deletions.networks.holdfast.dev":  ignore,
+			"validating/workloads.holdfast.dev":           ignore,
 			"validating/networkpolicies.holdfast.dev":     ignore,
 			"validating/networks.holdfast.dev":            ignore,
 			"validating/spiderippools.holdfast.dev":       ignore,

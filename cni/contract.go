@@ -113,6 +113,9 @@ type AddRequest struct {
 	// Ranges lists the ranges that a former IPAM has left in the network's "ipam". The agent answers only with
 	// addresses that they allow. Agents of earlier releases ignore them, so the plugin checks the answer too.
 	Ranges ipamkeys.Ranges `json:"ranges,omitempty"`
+	// Routes lists the destinations in the network's "routes" that compete with another interface's default route. The
+	// plugin adds these routes itself, and the agent only warns about them.
+	Routes []netip.Prefix `json:"routes,omitempty"`
 }
 
 // Master is the node's parent interface of the pod's interface. For an SR-IOV virtual function, it is the

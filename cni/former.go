@@ -15,7 +15,9 @@ import (
 type formerSection struct {
 	ranges ipamkeys.Ranges
 	routes []Route
-	dns    types.DNS
+	// competing is [AddRequest.Routes].
+	competing []netip.Prefix
+	dns       types.DNS
 }
 
 // loadFormerSection decodes the keys of a former IPAM, and reads the files that they name. Only ADD calls it,
@@ -34,7 +36,7 @@ func (c *networkConfig) loadFormerSection(stdin []byte, hasRuntimeAddresses bool
 		return nil, err
 	}
 	keys.Ranges = append(runtime.IPRanges, keys.Ranges...)
-	s := &formerSection{dns: keys.DNS}
+	s := &formerSection{dns: keys.DNS, competing: keys.CompetingRoutes()}
 	if s.routes, err = convertFormerRoutes(keys.Routes); err != nil {
 		return nil, err
 	}

@@ -89,6 +89,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		Master:              master,
 		Chosen:              append(static, former.ranges.Static()...),
 		Ranges:              former.ranges,
+		Routes:              former.competing,
 	}, link, args.Netns)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")

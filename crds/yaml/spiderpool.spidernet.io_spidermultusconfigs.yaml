@@ -608,7 +608,8 @@ spec:
                   rule: self.master.size() > 0
                 - fieldPath: .bond
                   message: 'several masters need a bond: say with name and mode how
-                    they are bonded'
+                    they are bonded. If the nodes have different NICs, give these
+                    one alternative name instead'
                   rule: self.master.size() < 2 || has(self.bond)
               macvlan:
                 description: Macvlan is a network of macvlan interfaces.
@@ -703,7 +704,8 @@ spec:
                   rule: self.master.size() > 0
                 - fieldPath: .bond
                   message: 'several masters need a bond: say with name and mode how
-                    they are bonded'
+                    they are bonded. If the nodes have different NICs, give these
+                    one alternative name instead'
                   rule: self.master.size() < 2 || has(self.bond)
               ovs:
                 description: OVS is a network of Open vSwitch ports.
@@ -978,7 +980,8 @@ spec:
                   rule: self.master.size() > 0
                 - fieldPath: .bond
                   message: 'several masters need a bond: say with name and mode how
-                    they are bonded'
+                    they are bonded. If the nodes have different NICs, give these
+                    one alternative name instead'
                   rule: self.master.size() < 2 || has(self.bond)
             type: object
             x-kubernetes-validations:

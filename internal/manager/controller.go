@@ -52,9 +52,9 @@ type Controller struct {
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
-	// affinity is created by the first call of [Controller.affinityReader].
-	affinity     *admission.AffinityReader
-	affinityOnce sync.Once
+	// reader is created by the first call of [Controller.factsReader].
+	reader     *admission.FactsReader
+	readerOnce sync.Once
 	// timing configures the leader election.
 	timing electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
@@ -86,10 +86,10 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
 	}
 }
 
-// affinityReader returns the reader that the webhook runs, and shares with the leader.
-func (c *Controller) affinityReader() *admission.AffinityReader {
-	c.affinityOnce.Do(func() { c.affinity = c.newAffinityReader() })
-	return c.affinity
+// factsReader returns the reader that the webhook runs, and shares with the leader.
+func (c *Controller) factsReader() *admission.FactsReader {
+	c.readerOnce.Do(func() { c.reader = c.newFactsReader() })
+	return c.reader
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.

@@ -68,7 +68,7 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 		{"subnets", conf.Subnets.EnableSubnets, subnets.Config{Rules: c.admissionRules()}.Duty},
 		{"autopools", conf.Subnets.MakesPools(), autopools.Config{Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6}.Duty},
 		{"dns", o.EndpointSlices, dns.Config{Metadata: c.Metadata, OnlyKeptAreRecorded: conf.Endpoints == daemon.EndpointsForStatefulSetsOnly}.Duty},
-		{"placement", o.ReplacePods && hasWebhook, placement.Config{Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork}.Duty},
+		{"placement", o.ReplacePods && hasWebhook, placement.Config{Reader: c.placementReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork}.Duty},
 		{"refusals", o.ExplainRefusals, refusals.Duty},
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 )
 
@@ -60,10 +61,10 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	defer keeping.Wait()
 	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
 	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
-	affinityReader := c.affinityReader()
-	keeping.Go(func() { affinityReader.Run(ctx) })
+	factsReader := c.factsReader()
+	keeping.Go(func() { factsReader.Run(ctx) })
 	for ctx.Err() == nil {
-		err := c.serveWebhook(ctx, keeper, affinityReader)
+		err := c.serveWebhook(ctx, keeper, factsReader)
 		if err == nil {
 			continue
 		}
@@ -100,17 +101,21 @@ func checkCertificateExpiry(notAfter, now time.Time) error {
 	return nil
 }
 
-// newAffinityReader returns the reader with which the webhook computes the node affinity of new pods.
-func (c *Controller) newAffinityReader() *admission.AffinityReader {
-	return admission.NewAffinityReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+// newFactsReader returns the reader with which the webhook judges workloads, and places new pods.
+func (c *Controller) newFactsReader() *admission.FactsReader {
+	return admission.NewFactsReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
 		rendered, err := multus.Render(smc)
 		return rendered.Config, err
 	})
 }
 
-func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, affinityReader *admission.AffinityReader) error {
+func (c *Controller) placementReader() placement.Reader {
+	return placement.Reader{Cluster: c.Cluster, Facts: c.factsReader()}
+}
+
+func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, factsReader *admission.FactsReader) error {
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
+		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Facts: factsReader, Affinity: c.placementReader().Webhook(), Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err

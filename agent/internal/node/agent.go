@@ -96,7 +96,7 @@ type Agent struct {
 
 	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
 	markJournalRebuilt func() error
-	// preparations tracks the running calls of [Agent.prepareAddressesForPod].
+	// preparations tracks the running calls of [Agent.prepareAddressesForPod], and the reads of [Agent.warnAboutRoutes].
 	preparations sync.WaitGroup
 	// routeNotes records the default routes of the secondary interfaces of starting pods.
 	routeNotes defaultRouteNotes

@@ -13,14 +13,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
 const (
 	// defaultCoordinatorName is the name of the SpiderCoordinator that applies if there are several.
 	defaultCoordinatorName = "default"
-	// defaultRouteAnnotation is the pod annotation that names the interface with the default route.
-	defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
 	// coordinatorErrorMessage is the message of every CNI error about the settings of the coordinator plugin.
 	coordinatorErrorMessage = "cannot determine the coordinator settings"
 )
@@ -72,7 +71,7 @@ func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.Coo
 	if interfaces, err := pod.Interfaces(); err == nil {
 		result.Interfaces = interfaces
 	}
-	result.DefaultRouteInterface = strings.TrimSpace(cached.Annotations[defaultRouteAnnotation])
+	result.DefaultRouteInterface = strings.TrimSpace(cached.Annotations[forecast.DefaultRouteAnnotation])
 	return result, nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // exact compares addresses and networks by what they are.
@@ -158,7 +159,7 @@ func TestCoordinationOfACluster(t *testing.T) {
 	a := s.readyAgent(t, "coordinated")
 	follow(t, a.coordinators.informer)
 	c := &coordinated{s, a, s.podWith(t, "coordinated", "web", map[string]string{
-		defaultRouteAnnotation: " net1\n", "k8s.v1.cni.cncf.io/networks": "lan, other/san@storage0",
+		forecast.DefaultRouteAnnotation: " net1\n", "k8s.v1.cni.cncf.io/networks": "lan, other/san@storage0",
 	})}
 
 	c.answers(t, "auto", "net1", "") // there is none

@@ -3,24 +3,26 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
-// quietPlugin is the plugin that configures interfaces on bridges. It gives the routes of a secondary
-// interface a higher metric, so they do not compete with the first interface's routes.
-const quietPlugin = "holdfast-quiet"
+// networkReadTimeout limits the read of a network before a warning.
+const networkReadTimeout = 30 * time.Second
 
 // podInterface names an interface of a pod. It has no UID, because not every runtime passes one.
 type podInterface struct{ namespace, pod, ifname string }
@@ -29,11 +31,9 @@ func podInterfaceOf(at cni.Attachment) podInterface {
 	return podInterface{at.Pod.Namespace, at.Pod.Name, at.Interface}
 }
 
-// defaultRouteNote records what a CNI ADD did about the default routes of a secondary interface.
+// defaultRouteNote records what the plugins have done about the routes of a secondary interface.
 type defaultRouteNote struct {
-	// isUncoordinated is set if the interface has a default route, until the coordinator plugin requests its
-	// settings.
-	isUncoordinated bool
+	forecast.Link
 	// withheldGateways lists the pools' gateways that got no default route only because the network has the
 	// keys of a former IPAM.
 	withheldGateways []netip.Addr
@@ -46,11 +46,11 @@ type defaultRouteNotes struct {
 	byInterface map[podInterface]defaultRouteNote
 }
 
-// put replaces the note of an interface. An empty note is not stored.
+// put replaces the note of an interface. One for a first interface is stored only if it has withheld gateways.
 func (n *defaultRouteNotes) put(at podInterface, note defaultRouteNote) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !note.isUncoordinated && len(note.withheldGateways) == 0 {
+	if at.ifname == cluster.FirstInterface && len(note.withheldGateways) == 0 {
 		delete(n.byInterface, at)
 		return
 	}
@@ -66,24 +66,24 @@ func (n *defaultRouteNotes) markCoordinated(at podInterface) []netip.Addr {
 	defer n.mu.Unlock()
 	note, ok := n.byInterface[at]
 	if ok {
-		note.isUncoordinated = false
+		note.HasCoordinator = true
 		n.byInterface[at] = note
 	}
 	return note.withheldGateways
 }
 
-// forgetPod removes the notes of a pod, and returns the names of its uncoordinated interfaces.
-func (n *defaultRouteNotes) forgetPod(pod *corev1.Pod) (uncoordinated []string) {
+// forgetPod removes the notes of a pod, and returns what they say about its secondary interfaces.
+func (n *defaultRouteNotes) forgetPod(pod *corev1.Pod) (links []forecast.Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.byInterface, func(at podInterface, note defaultRouteNote) bool {
 		isOfPod := at.namespace == pod.Namespace && at.pod == pod.Name
-		if isOfPod && note.isUncoordinated {
-			uncoordinated = append(uncoordinated, at.ifname)
+		if isOfPod && at.ifname != cluster.FirstInterface {
+			links = append(links, note.Link)
 		}
 		return isOfPod
 	})
-	return uncoordinated
+	return links
 }
 
 // handleCNIAddAndReviewDefaultRoutes calls [Agent.handleCNIAdd]. It then removes the default routes that the
@@ -96,9 +96,18 @@ func (a *Agent) handleCNIAddAndReviewDefaultRoutes(ctx context.Context, q *cni.A
 	if cached, ok := a.pods.CachedWithUID(q.Pod); ok && cached.Annotations[selection.PoolListAnnotation] != "" {
 		removeDeclinedDefaultRoutes(result, a.decodePod(cached), q.Interface)
 	}
-	mayCompete := q.Interface != cluster.FirstInterface && q.Plugin != quietPlugin && !result.Machine
-	note := defaultRouteNote{isUncoordinated: mayCompete && slices.ContainsFunc(result.Routes, isDefaultRoute)}
+	note := defaultRouteNote{Link: forecast.Link{Name: q.Interface, IsKnown: true, IsOwn: true, KeepsRoutesApart: q.Plugin == forecast.QuietPlugin || result.Machine}}
+	for _, to := range q.Routes[:min(len(q.Routes), bounded.Routes)] {
+		if to.Bits() > 0 || !result.NoDefaultRoute {
+			note.Routes = append(note.Routes, forecast.Route{To: to})
+		}
+	}
 	for _, address := range result.Addresses {
+		for _, r := range result.Routes {
+			if r.Destination.Addr().Is4() == address.Prefix.Addr().Is4() {
+				note.Routes = append(note.Routes, forecast.Route{To: r.Destination, Pool: address.Pool})
+			}
+		}
 		if q.CleanGatewayImplied && !result.NoDefaultRoute && address.Gateway.IsValid() {
 			note.withheldGateways = append(note.withheldGateways, address.Gateway)
 		}
@@ -129,38 +138,75 @@ func (a *Agent) handleCoordinationAndNoteInterface(ctx context.Context, q *cni.C
 	return settings, err
 }
 
-// warnIfSecondDefaultRoute records an event for each default route of a started pod that competes with the
-// default route of its first interface.
-func (a *Agent) warnIfSecondDefaultRoute(pod *corev1.Pod) {
-	ifnames := a.routeNotes.forgetPod(pod)
-	if len(ifnames) == 0 || a.decodePod(pod).HasMultusDefaultRoute() {
+// warnAboutRoutes records an event for each finding about the routes of a pod that has started. An ADD shows no later
+// plugin, so the network of an interface whose routes would compete is read first, in the background.
+func (a *Agent) warnAboutRoutes(ctx context.Context, stored *corev1.Pod) {
+	noted := a.routeNotes.forgetPod(stored)
+	if len(noted) == 0 {
 		return
 	}
-	entries := a.lessee.OfPod(identity.RuntimePodUID(pod))
-	// Another IPAM is assumed to give the first interface a default route for each of its addresses.
-	firstHasDefaultRoute := map[int]bool{} // The key is the length of an address in bits.
-	for _, ip := range pod.Status.PodIPs {
+	pod := a.decodePod(stored)
+	serviceCIDRs := func() []netip.Prefix { return forecast.ServiceCIDRsOf(a.coordinators.informer.All()...) }
+	for _, f := range forecast.JudgeLinks(pod, a.linksOf(pod, noted), serviceCIDRs) {
+		warn := func() {
+			a.Events.Event(kube.PodReference(stored.Namespace, stored.Name, stored.UID), corev1.EventTypeWarning, string(f.Reason), f.Error()+". Then recreate the pod")
+		}
+		if network := forecast.NetworkOf(pod, f.Interface, ""); network == "" || f.Reason != forecast.SecondDefaultRoute {
+			warn()
+		} else {
+			a.preparations.Go(func() {
+				if !a.keepsRoutesApart(ctx, network) {
+					warn()
+				}
+			})
+		}
+	}
+}
+
+// linksOf returns the links of a pod in their order. Nothing is known about a secondary one without a note.
+func (a *Agent) linksOf(pod *selection.Pod, noted []forecast.Link) []forecast.Link {
+	first := forecast.Link{Name: cluster.FirstInterface}
+	for _, ip := range pod.Object.Status.PodIPs { // Another IPAM is assumed to give each address a default route.
 		if addr, err := netip.ParseAddr(ip.IP); err == nil {
-			firstHasDefaultRoute[addr.BitLen()] = true
+			first.Routes = append(first.Routes, forecast.Route{To: forecast.DefaultRoute(addr)})
 		}
 	}
-	configs := make([]cluster.AddressConfig, len(entries))
-	for i, e := range entries {
-		configs[i], _ = cluster.DecodeAddressConfig(e.Detail) // An invalid entry has no routes.
-		if e.Owner.Interface == cluster.FirstInterface && e.Answered() {
-			firstHasDefaultRoute[e.Addr.BitLen()] = slices.ContainsFunc(cniRoutesOfAddress(configs[i]), isDefaultRoute)
+	for _, e := range a.lessee.OfPod(pod.UID) {
+		if e.Owner.Interface != first.Name || !e.Answered() {
+			continue
+		}
+		own := forecast.Route{To: forecast.DefaultRoute(e.Addr)}
+		first.Routes = slices.DeleteFunc(first.Routes, func(r forecast.Route) bool { return r == own })
+		if config, _ := cluster.DecodeAddressConfig(e.Detail); slices.ContainsFunc(cniRoutesOfAddress(config), isDefaultRoute) { // An invalid entry has no routes.
+			first.Routes = append(first.Routes, own)
 		}
 	}
-	for i, e := range entries {
-		hasDefaultRoute := slices.ContainsFunc(cniRoutesOfAddress(configs[i]), isDefaultRoute)
-		if hasDefaultRoute && firstHasDefaultRoute[e.Addr.BitLen()] && slices.Contains(ifnames, e.Owner.Interface) {
-			a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "SecondDefaultRoute", fmt.Sprintf(
-				"%s has a default route from pool %s beside the default route of %s, so the pod may not reach DNS and Services. "+
-					`Enable the coordinator for this network, or remove the pool's gateway, or set "clean_gateway": true in the network's "ipam" `+
-					`or "cleangateway": true in the annotation %s. Then recreate the pod`,
-				e.Owner.Interface, configs[i].Pool, cluster.FirstInterface, selection.PoolListAnnotation))
+	links := []forecast.Link{first}
+	names, _ := pod.Interfaces() // Without Multus, only the notes show the interfaces.
+	for _, name := range names[min(len(names), 1):] {
+		links = append(links, forecast.Link{Name: name})
+	}
+	for _, l := range noted {
+		if i := slices.IndexFunc(links, func(named forecast.Link) bool { return named.Name == l.Name }); i >= 0 {
+			links[i] = l
+		} else {
+			links = append(links, l)
 		}
 	}
+	return links
+}
+
+// keepsRoutesApart reports whether the network namespace/name is known to have a plugin such as sbr.
+func (a *Agent) keepsRoutesApart(ctx context.Context, fullName string) bool {
+	ctx, cancel := context.WithTimeout(ctx, networkReadTimeout)
+	defer cancel()
+	namespace, name, _ := strings.Cut(fullName, "/")
+	stored, err := a.Kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return false
+	}
+	network, _ := forecast.ParseNetwork(fullName, stored.Spec.Config) // An invalid network has no plugins.
+	return network.KeepsRoutesApart()
 }
 
 func isDefaultRoute(r cni.Route) bool { return r.Destination.Bits() == 0 }

@@ -6,10 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 // Earlier releases ignored the keys of a former IPAM, so the coordinator had a default route for replies.
@@ -37,6 +40,34 @@ func (n *pluginNode) coordinate(pod *corev1.Pod, ifname, mode string) *cni.Coord
 		n.Fatal(err)
 	}
 	return settings
+}
+
+func TestPodHasAnEventAboutTheRoutesOfItsNetworkUnlessALaterPluginMovesThem(t *testing.T) {
+	n := startPluginNode(t, "listed-routes")
+	follow(t, n.agent.coordinators.informer)
+	keys := n.createPools("listed-routes", `{subnet: 10.198.3.0/24, ips: [10.198.3.2-10.198.3.200]}`)
+	const listed = `,"routes":[{"dst":"0.0.0.0/0"}]`
+	apitest.InstallNetworks(t, n.server.config)
+	for _, c := range []struct{ name, keys, plugins, nic, want string }{
+		{name: "sbr", keys: listed, plugins: `,{"type":"sbr"}`},
+		{name: "quickstart", keys: listed, want: `Warning SecondDefaultRoute net1 has a default route from "routes"`},
+		{name: "plain"},
+		{name: "no-coordinator", nic: "net1", want: "Warning NoEffect annotation ipam.spidernet.io/default-route-nic has no effect"},
+	} {
+		definition := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Name: c.name}}
+		definition.Spec.Config = `{"plugins":[{"type":"macvlan"}` + c.plugins + `]}`
+		apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.agent.Kube.Networks("default").Create(t.Context(), definition, metav1.CreateOptions{}))
+		pod := n.createPod("listed-routes-"+c.name, map[string]string{"k8s.v1.cni.cncf.io/networks": c.name, forecast.DefaultRouteAnnotation: c.nic})
+		if _, err := n.add(pod, "net1", "", keys+c.keys); err != nil {
+			t.Fatal(err)
+		}
+		pod.Status.PodIP, pod.Status.PodIPs = "10.244.0.2", []corev1.PodIP{{IP: "10.244.0.2"}}
+		n.agent.warnAboutRoutes(t.Context(), pod)
+		n.agent.preparations.Wait()
+		if got := strings.Join(recordedEvents(n.agent), "\n"); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: the events are %q, want %q", c.name, got, c.want)
+		}
+	}
 }
 
 func TestPodWithASecondDefaultRouteAndNoCoordinatorHasAnEvent(t *testing.T) {

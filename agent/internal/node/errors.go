@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -55,9 +55,7 @@ func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected se
 	if advice != "" {
 		return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
 	}
-	if pod.OwnerKind == "Deployment" {
-		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
-	}
+	others += forecast.HintForFullPools(pod)
 	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one",
 		err, others, selected.From)
 }
@@ -93,20 +91,13 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 			has = "; pod " + holder + " has it"
 		}
 	}
-	if pod.OwnerKind == "Deployment" && isDeploymentPod(holder, pod.Object.Namespace, pod.OwnerName) {
-		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", pod.OwnerName)
+	if f, isOwnPredecessor := forecast.JudgeHolder(pod, holder); isOwnPredecessor {
+		text = "; " + f.Error()
 	}
 	if pinned.Kind == lease.HolderMachine {
 		text += selection.AdviceForAddressOfOtherMachine(pod.Object)
 	}
 	return fmt.Errorf("%w%s%s%s", err, has, text, selection.RenumberAdvice(pinned, taken.Addr))
-}
-
-// isDeploymentPod reports whether pod (namespace/name) is named like a pod of the Deployment: the
-// Deployment's name, the template hash, and a random suffix.
-func isDeploymentPod(pod, namespace, deployment string) bool {
-	suffix, ok := strings.CutPrefix(pod, namespace+"/"+deployment+"-")
-	return ok && strings.Count(suffix, "-") == 1
 }
 
 // fetchPodUsingAddress returns the pod that holds an address according to the status of the pools, or "".

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -46,8 +47,12 @@ func (s *assignmentOutcome) podWarnings(rules identity.AddressKeepingRules, pool
 	if !s.selected.Last {
 		return all
 	}
-	if dropped := routesOutsideSubnets(s.podAddresses, s.selected.Routes); len(dropped) > 0 {
-		all = append(all, podWarning{"RouteDropped", droppedRoutesMessage(dropped)})
+	var subnets []netip.Prefix
+	for _, a := range s.podAddresses {
+		subnets = append(subnets, a.Prefix)
+	}
+	for _, f := range forecast.JudgeGateways(s.selected.Routes, subnets) {
+		all = append(all, podWarning{string(f.Reason), f.Error() + ", and delete the pod"})
 	}
 	if unknown := selection.UnknownKeyWarnings(s.pod.Annotations); len(unknown) > 0 {
 		all = append(all, podWarning{"UnknownKey", strings.Join(unknown, "; ")})
@@ -122,15 +127,6 @@ func (s *assignmentOutcome) podRequestAllowsPool(pool string, version int64) boo
 	return s.selected.Default || len(s.selected.Chosen) > 0 || s.selected.IsUnserved(version) || !asksForAny ||
 		slices.ContainsFunc(s.selected.Of(version), func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
 		slices.ContainsFunc(s.selected.Refused, func(r selection.PoolRefusal) bool { return r.Pool == pool })
-}
-
-func droppedRoutesMessage(dropped []selection.Route) string {
-	var texts []string
-	for _, r := range dropped {
-		texts = append(texts, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
-	}
-	return fmt.Sprintf("dropped from annotation %s: %s: no interface of the pod has an address in the gateway's subnet. Correct gw, or remove the route, and delete the pod",
-		selection.RoutesAnnotation, strings.Join(texts, ", "))
 }
 
 // recordPodWarningEvents records a warning event on the pod for each problem with an assignment, such as a setting

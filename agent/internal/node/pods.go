@@ -33,7 +33,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.warnIfPodInWrongNetwork(was, pod)
 			hadIP := was != nil && was.Status.PodIP != ""
 			if pod.Status.PodIP != "" && !hadIP {
-				a.warnIfSecondDefaultRoute(pod)
+				a.warnAboutRoutes(ctx, pod)
 				// The pod has an IP, so no further ADD will come. There may have been none at all.
 				if a.config.Identities().MayInheritAddresses(pod) {
 					a.endpoints.Enqueue(pod.Namespace, pod.Name)

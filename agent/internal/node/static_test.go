@@ -113,7 +113,7 @@ func TestRollingUpdateThatWaitsForItselfIsNamedWithTheWayOut(t *testing.T) {
 			}
 			continue
 		}
-		if named := err != nil && strings.Contains(err.Error(), "a rolling update of Deployment gw ends that pod only when the new one runs: set its spec.strategy.type to Recreate"); named != strings.HasPrefix(name, "gw-") {
+		if named := err != nil && strings.Contains(err.Error(), "a rolling update of Deployment gw ends the old pod only when the new one runs: set its spec.strategy.type to Recreate"); named != strings.HasPrefix(name, "gw-") {
 			t.Errorf("pod %s: the error is %v", name, err)
 		}
 	}

@@ -34,8 +34,8 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
-  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
-  # A new pod's namespace and networks may name the pools that decide its node affinity.
+  {{- if or .Values.spiderpoolAgent.webhookPort (dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson)) }}
+  # A new pod's namespace and networks may name the pools that decide its node affinity, and the warnings about its workload.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]

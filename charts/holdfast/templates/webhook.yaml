@@ -19,7 +19,10 @@ The entry affinity.holdfast.dev gets the pods that name a pool, a network or a s
 node affinity to them (package internal/feature/placement/affinity). A pod that it misses is scheduled without it, and
 replaced if it cannot start.
 
-The webhook also gets the deletions of pools and subnets, and warns about what stays. It refuses
+The entry workloads.holdfast.dev only warns (package internal/ipam/forecast). It gets the workloads and bare pods that
+have one of the annotations, when a user creates or changes them.
+
+The webhook also gets the deletions of pools, subnets and networks, and warns about what stays. It refuses
 only the deletion of a subnet that pools still name as their owner.
 
 caBundle and the data of the Secret are absent here, because the job in
@@ -147,21 +150,63 @@ webhooks:
     timeoutSeconds: 5
   {{- end }}
   {{- if or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig }}
-  # This webhook only warns, about the missing pools of a network that is written by hand.
+  # This webhook only warns, about the faults and the missing pools of a network that is written by hand.
   - name: networks.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
     rules:
       - {apiGroups: [k8s.cni.cncf.io], apiVersions: [v1], resources: [network-attachment-definitions], operations: [CREATE, UPDATE], scope: "*"}
     matchConditions:
-      - name: names-pools
+      - name: is-for-holdfast
         expression: >-
-          !has(object.metadata.ownerReferences) && object.?spec.?config.orValue('').contains('_ippool')
+          !has(object.metadata.ownerReferences) && object.?spec.?config.orValue('').matches('(?i)_ippool|spiderpool|holdfast')
           && (oldObject == null || object.spec.config != oldObject.?spec.?config.orValue(''))
     admissionReviewVersions: [v1]
     sideEffects: None
     failurePolicy: Ignore
     timeoutSeconds: 2
   {{- end }}
+  {{- /* Kubernetes' own controllers and Holdfast's would only log a warning. */}}
+  {{- $isPerson := printf "!request.userInfo.?groups.orValue([]).exists(g, g in ['system:nodes', 'system:serviceaccounts:kube-system']) && !(request.userInfo.?username.orValue('') in ['system:kube-controller-manager', 'system:serviceaccount:%s:holdfast-controller'])" .Release.Namespace }}
+  # This webhook only warns, about the pods of a network that is deleted. A rendered definition comes back.
+  - name: deletions.networks.holdfast.dev
+    clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
+    rules:
+      - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [spidermultusconfigs], operations: [DELETE], scope: "*"}
+      - {apiGroups: [k8s.cni.cncf.io], apiVersions: [v1], resources: [network-attachment-definitions], operations: [DELETE], scope: "*"}
+    matchConditions:
+      - name: no-controller
+        expression: {{ quote $isPerson }}
+      - name: no-owner
+        expression: "oldObject != null && !has(oldObject.metadata.ownerReferences)"
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 2
+  {{- $annotations := include "holdfast.placedAnnotations" . | trimSuffix "]" | printf "%s, 'ipam.spidernet.io/routes', 'ipam.spidernet.io/default-route-nic']" }}
+  # This webhook only warns, about a workload whose pods would not start, or not as their annotations ask.
+  - name: workloads.holdfast.dev
+    clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /forecast, port: 443}}
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, statefulsets, daemonsets, replicasets], operations: [CREATE, UPDATE], scope: "*"}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [jobs, cronjobs], operations: [CREATE, UPDATE], scope: "*"}
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods, replicationcontrollers], operations: [CREATE, UPDATE], scope: "*"}
+    matchConditions:
+      - name: no-controller
+        expression: {{ quote $isPerson }}
+      - name: has-an-annotation
+        expression: >-
+          (request.kind.kind == 'Pod' ? object : request.kind.kind == 'CronJob' ? object.spec.jobTemplate.spec.template : object.spec.?template.orValue({}))
+          .?metadata.?annotations.orValue({}).exists(key, key in {{ $annotations }})
+      {{- /* The owner of a new pod, ReplicaSet or Job has got the warnings. */}}
+      - name: is-new-or-changed
+        expression: >-
+          oldObject == null ? !has(object.metadata.ownerReferences) || !(request.kind.kind in ['Pod', 'ReplicaSet', 'Job'])
+          : request.kind.kind != 'Pod' ? object.spec != oldObject.spec
+          : {{ $annotations }}.exists(key, object.metadata.?annotations[?key] != oldObject.metadata.?annotations[?key])
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 2
   # This webhook only warns, about underlay interfaces that a NetworkPolicy does not cover.
   - name: networkpolicies.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}

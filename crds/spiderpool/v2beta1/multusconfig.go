@@ -203,7 +203,7 @@ type LogOptions struct {
 // SubInterface is a network of interfaces that share an interface of the node.
 //
 // +kubebuilder:validation:XValidation:rule="self.master.size() > 0",fieldPath=".master",message="master is empty: name an interface of the nodes, like ens192"
-// +kubebuilder:validation:XValidation:rule="self.master.size() < 2 || has(self.bond)",fieldPath=".bond",message="several masters need a bond: say with name and mode how they are bonded"
+// +kubebuilder:validation:XValidation:rule="self.master.size() < 2 || has(self.bond)",fieldPath=".bond",message="several masters need a bond: say with name and mode how they are bonded. If the nodes have different NICs, give these one alternative name instead"
 type SubInterface struct {
 	// Master is the interface of the node that the pods' interfaces share, such
 	// as ens192. Several interfaces are bonded, and bond is then required.

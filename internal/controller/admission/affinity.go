@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -10,8 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 )
 
 const (
@@ -22,6 +21,14 @@ const (
 	maxAffinityBytesInFlight = 32 << 20
 	minAffinityRequestBytes  = 64 << 10
 )
+
+// Placer computes the node affinity of pods.
+type Placer struct {
+	// Place returns a new pod with the node affinity for its addresses.
+	Place func(context.Context, *corev1.Pod) (placed *corev1.Pod, warnings []string, err error)
+	// KeepAdded returns an update of a pod with the node affinity that was added to its stored version.
+	KeepAdded func(update, stored *corev1.Pod) *corev1.Pod
+}
 
 // serveAffinity returns the HTTP handler of [PathAffinity].
 func (h *Handler) serveAffinity() http.HandlerFunc {
@@ -66,7 +73,7 @@ func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionReq
 	case q.Operation == admissionv1.Update:
 		var stored *corev1.Pod
 		if stored, err = decodeForAffinity(q.OldObject.Raw); err == nil {
-			changed = affinity.KeepAdded(pod, stored)
+			changed = h.config.Affinity.KeepAdded(pod, stored)
 		}
 	}
 	if err != nil {
@@ -104,12 +111,7 @@ func (h *Handler) addAffinity(ctx context.Context, pod *corev1.Pod, namespace st
 		const longestPrefix = 58
 		pod.Name = pod.GenerateName[:min(len(pod.GenerateName), longestPrefix)] + "xxxxx"
 	}
-	in, err := h.config.Affinity.ReadInputs(ctx, pod, nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	changed, warnings = in.Place(pod)
-	return changed, warnings, ctx.Err() // A plan that was finished too late has missed pools.
+	return h.config.Affinity.Place(ctx, pod)
 }
 
 // affinityPatch returns the operations that give a pod the node affinity and the annotations of changed. They
@@ -118,9 +120,12 @@ func affinityPatch(pod, changed *corev1.Pod) (operations []Operation) {
 	if !equality.Semantic.DeepEqual(pod.Annotations, changed.Annotations) {
 		operations = append(operations, addOperation("/metadata/annotations", changed.Annotations))
 	}
-	nodes := affinity.NodeAffinityOf(changed)
+	nodesOf := func(pod *corev1.Pod) corev1.NodeAffinity {
+		return *cmp.Or(cmp.Or(pod.Spec.Affinity, &corev1.Affinity{}).NodeAffinity, &corev1.NodeAffinity{})
+	}
+	nodes := nodesOf(changed)
 	switch {
-	case equality.Semantic.DeepEqual(affinity.NodeAffinityOf(pod), nodes):
+	case equality.Semantic.DeepEqual(nodesOf(pod), nodes):
 		return operations
 	case pod.Spec.Affinity == nil:
 		return append(operations, addOperation("/spec/affinity", corev1.Affinity{NodeAffinity: &nodes}))

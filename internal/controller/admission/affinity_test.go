@@ -33,6 +33,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
+	"github.com/holdfast-ipam/holdfast/internal/feature/placement"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -63,7 +64,7 @@ func startAffinityServer(t *testing.T) *affinityServer {
 	own.Wrap(s.observeReads)
 	client := apitest.Must[*cluster.Client](t)(cluster.New(own, nil))
 	settings := forecast.Facts{Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil), Sources: feature.PoolSources()}
-	reader := admission.NewAffinityReader(client, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+	reader := admission.NewFactsReader(client, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
 		if s.panics.Load() {
 			panic("a bug")
 		}
@@ -74,7 +75,7 @@ func startAffinityServer(t *testing.T) *affinityServer {
 	running.Go(func() { reader.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	s.handler = admission.NewHandler(admission.Config{
-		CRDs: client.Kinds(), Metadata: metadata.NewForConfigOrDie(own), Affinity: reader, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		CRDs: client.Kinds(), Metadata: metadata.NewForConfigOrDie(own), Affinity: placement.Reader{Cluster: client, Facts: reader}.Webhook(), Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	c := apitest.Must[admission.Certificate](t)(admission.NewCertificate(time.Now(), admission.Certificate{}, "127.0.0.1"))
 	https := httptest.NewUnstartedServer(s)

@@ -1,7 +1,8 @@
 // Package admission is the admission webhook. It checks the rules that compare an object
 // with others, which a schema cannot do: pools that overlap, a pool that would lose an
 // address in use, a network whose name is taken. It also sets the defaults that follow
-// from other fields, and gives new pods the node affinity that package affinity computes (affinity.go).
+// from other fields, warns about workloads by package forecast (forecast.go), and gives new pods the node affinity that
+// a [Placer] computes (affinity.go).
 //
 // A SpiderSubnet is the frame of the pools with its network. subnet.go has its rules, member.go has what follows
 // for its pools, and automatic.go has the rules for the pools that the controller writes.

@@ -32,6 +32,7 @@ const (
 	PathMutate   = "/mutate"
 	PathValidate = "/validate"
 	PathAffinity = "/affinity"
+	PathForecast = "/forecast"
 )
 
 const (
@@ -63,8 +64,10 @@ type Config struct {
 	// SharedNamespaces is a comma-separated list of the namespaces whose networks all pods may use. Empty
 	// means all namespaces.
 	SharedNamespaces string
-	// Affinity reads what decides the node affinity of new pods. If it is nil, [PathAffinity] is not served.
-	Affinity *AffinityReader
+	// Facts reads what the warnings about workloads depend on. If it is nil, [PathForecast] is not served.
+	Facts *FactsReader
+	// Affinity gives new pods their node affinity. If it is nil, [PathAffinity] is not served.
+	Affinity *Placer
 	// WarnAboutPolicy returns the warnings for a NetworkPolicy that is written. It may be nil.
 	WarnAboutPolicy func(context.Context, *admissionv1.AdmissionRequest) ([]string, error)
 	// Log records the admission requests that could not be answered. The log keys are kind, name and err.
@@ -73,19 +76,21 @@ type Config struct {
 
 // Handler answers admission reviews. [NewHandler] creates it.
 type Handler struct {
-	config    Config
-	reader    apiReader
-	semaphore chan struct{}
+	config Config
+	reader apiReader
 }
 
-// NewHandler returns the handler of [PathMutate], [PathValidate] and [PathAffinity]. A request that it
+// NewHandler returns the handler of the webhook's paths. A request that it
 // cannot answer, for example because a read fails, gets an HTTP error; then the failure
 // policy of the webhook configuration decides.
 func NewHandler(c Config) http.Handler {
-	h := &Handler{config: c, reader: apiReader{c.CRDs}, semaphore: make(chan struct{}, maxConcurrentRequests)}
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+PathMutate, h.serveReview(h.mutations().decide))
-	mux.HandleFunc("POST "+PathValidate, h.serveReview(h.validations().decide))
+	h := &Handler{config: c, reader: apiReader{c.CRDs}}
+	mux, places := http.NewServeMux(), make(chan struct{}, maxConcurrentRequests)
+	mux.HandleFunc("POST "+PathMutate, h.serveReview(places, h.mutations().decide))
+	mux.HandleFunc("POST "+PathValidate, h.serveReview(places, h.validations().decide))
+	if c.Facts != nil { // Its requests have their own limit, so that they never delay a check that can refuse.
+		mux.HandleFunc("POST "+PathForecast, h.serveReview(make(chan struct{}, maxConcurrentRequests), h.forecasts().decide))
+	}
 	if c.Affinity != nil {
 		mux.HandleFunc("POST "+PathAffinity, h.serveAffinity())
 	}
@@ -99,11 +104,11 @@ var errNotAReview = errors.New("want an AdmissionReview of admission.k8s.io/v1 w
 type decideFunc func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)
 
 // serveReview returns an HTTP handler that answers a limited number of AdmissionReviews at once.
-func (h *Handler) serveReview(decide decideFunc) http.HandlerFunc {
+func (h *Handler) serveReview(places chan struct{}, decide decideFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case h.semaphore <- struct{}{}:
-			defer func() { <-h.semaphore }()
+		case places <- struct{}{}:
+			defer func() { <-places }()
 		case <-r.Context().Done():
 			return
 		}
@@ -120,7 +125,7 @@ func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide de
 	}
 	q := review.Request
 	response, err := decideGuarded(r.Context(), q, decide)
-	if bounded.IsExceeded(err) && r.URL.Path == PathValidate { // The controller and the agents check it again.
+	if bounded.IsExceeded(err) && r.URL.Path != PathMutate { // The controller and the agents check it again.
 		response, err = &admissionv1.AdmissionResponse{Allowed: true, Warnings: []string{"the object is not checked: " + err.Error()}}, nil
 	}
 	if err != nil {
@@ -265,7 +270,7 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
 	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
-		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was))}, err
+		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was))}, err
 }
 
 // validateRemovedAddresses refuses an update that removes addresses in use from a pool. was is nil for a new pool.

@@ -13,10 +13,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// maxCheckedNodes limits the names in spec.nodeName or spec.nodeAffinity that are looked up.
+	// maxCheckedNodes limits the names in spec.nodeName, spec.nodeAffinity or spec.namespaceName that are looked up.
 	maxCheckedNodes = 32
 	// maxCheckedPools limits the names in a network that are looked up, for each IP version.
 	maxCheckedPools = 32
@@ -50,7 +50,31 @@ func (h *Handler) unknownNodeWarnings(ctx context.Context, is, was *v2beta1.Spid
 	if len(unknown) == 0 {
 		return nil
 	}
-	return []string{affinity.DescribeUnknownNodes(is.Name, unknown)}
+	return []string{forecast.UnknownNodes(is.Name, unknown).Error()}
+}
+
+// unknownNamespaceWarnings warns if a write adds a name to spec.namespaceName that no namespace has. was is nil for a new pool.
+func (h *Handler) unknownNamespaceWarnings(ctx context.Context, is, was *v2beta1.SpiderIPPool) (warnings []string) {
+	if h.config.Kube == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	var unknown []string
+	for _, name := range is.Spec.NamespaceName[:min(len(is.Spec.NamespaceName), maxCheckedNodes)] {
+		if was != nil && slices.Contains(was.Spec.NamespaceName, name) {
+			continue
+		}
+		if len(validation.IsDNS1123Label(name)) > 0 {
+			warnings = append(warnings, fmt.Sprintf("spec.namespaceName has %.80q, which no namespace can be called: write each name as an item of its own, as in [a, b]", name))
+		} else if _, err := h.config.Kube.Namespaces().Get(ctx, name, metav1.GetOptions{}); apierrors.IsNotFound(err) && is.Annotations[helmReleaseAnnotation] == "" {
+			unknown = append(unknown, name)
+		}
+	}
+	if len(unknown) > 0 {
+		warnings = append(warnings, fmt.Sprintf("spec.namespaceName names %s, and there is no such namespace yet: create it, or correct the name", holder.JoinFirstNames(unknown, maxNamesPerMessage)))
+	}
+	return warnings
 }
 
 // unknownHostnameWarnings warns if a write changes spec.nodeAffinity, and that asks for a hostname which no node has.
@@ -123,15 +147,18 @@ func poolsOfNetwork(spec *v2beta1.MultusConfigSpec) (string, *v2beta1.NetworkPoo
 	return "", nil
 }
 
-// validateDefinition warns about the missing pools of a hand-written NetworkAttachmentDefinition, and refuses nothing.
+// validateDefinition warns about the faults and the missing pools of a hand-written NetworkAttachmentDefinition, and refuses nothing.
 func (h *Handler) validateDefinition(ctx context.Context, is, _ *nadv1.NetworkAttachmentDefinition) (verdict, error) {
 	return verdict{warnings: h.configPoolWarnings(ctx, "spec.config", is.Spec.Config)}, nil
 }
 
-// configPoolWarnings warns about the missing pools of the CNI configuration in a field.
+// configPoolWarnings warns about an invalid CNI configuration in a field, or about its missing pools.
 func (h *Handler) configPoolWarnings(ctx context.Context, field, config string) []string {
-	network, err := forecast.ParseNetwork("", config)
-	if err != nil || network.IPAM != forecast.OwnIPAM {
+	network, _ := forecast.ParseNetwork("", config) // The result says what is invalid.
+	if network.Invalid != "" {
+		return []string{"no pod can start in this network: " + network.Invalid}
+	}
+	if network.IPAM != forecast.OwnIPAM {
 		return nil
 	}
 	return h.missingPoolWarnings(ctx, "default_ipv%d_ippool in "+field, network.IPv4, network.IPv6)
@@ -142,14 +169,7 @@ func (h *Handler) configPoolWarnings(ctx context.Context, field, config string) 
 func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, ipv6 []string) (warnings []string) {
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
-	allPools := sync.OnceValues(func() (forecast.PoolsByName, error) {
-		listed, err := h.reader.listPools(ctx)
-		byName := forecast.PoolsByName{}
-		for i := range listed {
-			byName[listed[i].Name] = &listed[i]
-		}
-		return byName, err
-	})
+	allPools := sync.OnceValues(func() (forecast.PoolsByName, error) { return h.reader.poolsByName(ctx) })
 	for _, family := range []struct {
 		version int64
 		names   []string
@@ -172,6 +192,15 @@ func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, i
 		}
 	}
 	return warnings
+}
+
+func (r apiReader) poolsByName(ctx context.Context) (forecast.PoolsByName, error) {
+	listed, err := r.listPools(ctx)
+	byName := forecast.PoolsByName{}
+	for i := range listed {
+		byName[listed[i].Name] = &listed[i]
+	}
+	return byName, err
 }
 
 // namingNetworkWarnings warns if a name or pattern in a network matches no pool any more once a pool is deleted.

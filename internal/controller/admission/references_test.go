@@ -84,7 +84,7 @@ func TestMissingPoolAndUnknownHostnameAreWarnings(t *testing.T) {
 			{networks, `cniType: custom, customCNI: ` + byHand, "default_ipv4_ippool in spec.customCNI names lna,", 0},
 			{definitions, `config: ` + byHand, "default_ipv4_ippool in spec.config names lna,", 0},
 			{definitions, `config: ` + strings.Replace(byHand, "spiderpool", "host-local", 1), "", 0},
-			{definitions, `config: "{_ippool"`, "", 0},
+			{definitions, `config: "{_ippool"`, "its configuration is invalid", 0},
 			{"spiderippools", pool + `{matchLabels: {kubernetes.io/hostname: worker-1, rack: none}}`, "", 1},
 			{"spiderippools", pool + `{matchLabels: {kubernetes.io/hostname: worker}}`, "names worker, and no node has that label", 1},
 			{"spiderippools", pool + `{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [worker-1, worker-2]}]}`, "names worker-2, and", 1},

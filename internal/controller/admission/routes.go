@@ -36,6 +36,7 @@ func (h *Handler) validations() routes {
 		{deletionOf("spidersubnets"), h.reviewSubnetDeletion},
 		{writeOf("spiderreservedips"), validating(h.validateReservedIP)},
 		{writeOf("spidermultusconfigs"), validating(h.validateNetwork)},
+		{isNetworkDeletion, judging(h.warnAboutNetworkDeletion)},
 		{requestFor("network-attachment-definitions"), validating(h.validateDefinition)},
 		{requestFor("networkpolicies"), judging(h.warnAboutPolicy)},
 	}
@@ -75,6 +76,11 @@ func deletionOf(resource string) matchFunc {
 		return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
 			q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == resource && q.SubResource == ""
 	}
+}
+
+func isNetworkDeletion(q *admissionv1.AdmissionRequest) bool {
+	isNetwork := q.Resource.Resource == "spidermultusconfigs" || q.Resource.Resource == "network-attachment-definitions"
+	return isNetwork && q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0
 }
 
 // isSpiderpoolCreateOrUpdate reports whether a request creates or updates an object of Spiderpool's API

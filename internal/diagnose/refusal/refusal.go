@@ -34,8 +34,8 @@ type Refusal struct {
 	LacksMaster bool
 	// IsTransient is set if the kubelet's next attempt will probably succeed.
 	IsTransient bool
-	// At is the time of the kubelet's event. Only [Explainer.Latest] sets it.
-	At time.Time
+	// At is the time of the event, and TimedOutAt that of a later transient one, if there is any. Only [Explainer.Latest] sets them.
+	At, TimedOutAt time.Time
 
 	// quote is the end of Cause that repeats another project's error.
 	quote string
@@ -72,7 +72,9 @@ func MissingMaster(network, master, node, nics string) Refusal {
 // Explainer explains the kubelet's events. Make one with [NewExplainer].
 type Explainer struct {
 	runtime, wrapper *regexp.Regexp
-	remedies         []remedy
+	// ownTransient matches the errors of Holdfast's plugins that say nothing about the pod.
+	ownTransient *regexp.Regexp
+	remedies     []remedy
 }
 
 // NewExplainer returns an Explainer, which may be used by many goroutines.
@@ -89,7 +91,8 @@ func NewExplainer() *Explainer {
 			`error in (?:getting k8s network for pod|loading K8s cluster default network from pod annotation)`,
 			`TryLoadPodDelegates|tryLoadK8sPodDefaultNetwork|GetNetworkDelegates|getKubernetesDelegate`,
 		}, "|") + `): `),
-		remedies: remedies(),
+		ownTransient: regexp.MustCompile(`context deadline exceeded$|not known yet`),
+		remedies:     remedies(),
 	}
 }
 
@@ -117,7 +120,7 @@ func (x *Explainer) ExplainError(text string) (r Refusal) {
 	}
 	r.Network, text = bounded.Name(r.Network), bounded.Shorten(strings.Join(strings.Fields(text), " "), causeBytes)
 	if _, own, isOwn := strings.Cut(text, ipamPrefix); isOwn {
-		r.Cause = strings.TrimLeft(own, ":; ")
+		r.Cause, r.IsTransient = strings.TrimLeft(own, ":; "), x.ownTransient.MatchString(own)
 		return r
 	}
 	if slices.Contains([]string{"coordinator", "ifacer"}, plugin) && !strings.HasPrefix(text, "failed to find plugin") {
@@ -131,31 +134,44 @@ func (x *Explainer) ExplainError(text string) (r Refusal) {
 // ipamPrefix begins the errors of Holdfast's IPAM. It equals cni.AddFailed, whose package needs Linux.
 const ipamPrefix = "spiderpool IP allocation error"
 
-// Latest explains the last failed attempt among the events of one pod. For a missing master it prefers the event of
-// the node's agent, which names the NICs.
+// Latest explains the last failed attempt among the events of one pod. If that has failed for a transient cause, it explains
+// the last one that has not. For a missing master it prefers the event of the node's agent, which names the NICs.
 func (x *Explainer) Latest(events []*corev1.Event) (r Refusal, ok bool) {
-	var ofKubelet, ofAgent *corev1.Event
-	later := func(a, b *corev1.Event) *corev1.Event {
-		if a != nil && b.LastTimestamp.Before(&a.LastTimestamp) {
-			return a
-		}
-		return b
-	}
-	for _, e := range events {
-		if e.Reason == KubeletReason {
-			ofKubelet = later(ofKubelet, e)
-		} else if IsFromAgent(e) {
-			ofAgent = later(ofAgent, e)
-		}
-	}
-	if ofKubelet == nil {
+	events = slices.Clone(events)
+	slices.SortStableFunc(events, func(a, b *corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) })
+	slices.Reverse(events)
+	last := slices.IndexFunc(events, func(e *corev1.Event) bool { return e.Reason == KubeletReason })
+	if last < 0 {
 		return r, false
 	}
-	if r, ok = x.Explain(ofKubelet.Message); r.LacksMaster && ofAgent != nil {
-		r = Refusal{Cause: ofAgent.Message, LacksMaster: true}
+	r, ok = x.Explain(events[last].Message)
+	r.At = events[last].LastTimestamp.Time
+	for _, e := range events[last+1:] {
+		if !r.IsTransient {
+			break
+		}
+		if earlier, isLasting := x.explainLasting(e); isLasting {
+			earlier.At, earlier.TimedOutAt = e.LastTimestamp.Time, r.At
+			r = earlier
+		}
 	}
-	r.At = ofKubelet.LastTimestamp.Time
+	if ofAgent := slices.IndexFunc(events, IsFromAgent); r.LacksMaster && ofAgent >= 0 {
+		r = Refusal{Cause: events[ofAgent].Message, LacksMaster: true, At: r.At, TimedOutAt: r.TimedOutAt}
+	}
 	return r, ok
+}
+
+// explainLasting explains an event about a lasting cause. Holdfast's own events count too, because a kubelet overwrites
+// its earlier ones once it combines them.
+func (x *Explainer) explainLasting(e *corev1.Event) (r Refusal, ok bool) {
+	switch e.Reason {
+	case KubeletReason:
+		r, ok = x.Explain(e.Message)
+		return r, ok && !r.IsTransient
+	case Reason:
+		return Refusal{Cause: e.Message}, !strings.HasSuffix(e.Message, busyCure) && !x.ownTransient.MatchString(e.Message)
+	}
+	return r, false
 }
 
 // IsFromAgent reports whether an event is an agent's report of a missing master.

@@ -7,6 +7,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
+const busyCure = "The node or the API server is busy, and the kubelet tries again"
+
 // remedy explains an error of Multus or of another project's plugin.
 type remedy struct {
 	says *regexp.Regexp
@@ -19,11 +21,14 @@ type remedy struct {
 // a permanent error in the same words as a timeout.
 func remedies() []remedy {
 	const renewCredentials = "Restart the pod that installs the plugin on this node. For Multus, `kubectl holdfast status` says whether there is one"
-	says, missing := regexp.MustCompile, forecast.MissingNetwork("${2}", "${1}")
+	says, missing, misnamed := regexp.MustCompile, forecast.MissingNetwork("${2}", "${1}"), forecast.MisnamedIPAM("${1}")
 	return []remedy{{
 		says: says(`^(?:failed to lookup master "[^"]*": )?Link not found$`), lacksMaster: true,
 		cause: "the node has no interface with the name of the network's master",
 		cure:  "Make an interface that `ip link` shows there the master, or keep the pod off this node",
+	}, {
+		says:  says(`^failed to find plugin "((?i)holdfast)" in path`),
+		cause: misnamed.Cause, cure: misnamed.Cure,
 	}, {
 		says:  says(`^failed to find plugin "([^"]*)" in path \[([^] ]*).*`),
 		cause: "the node has no CNI plugin ${1} in ${2}",
@@ -73,7 +78,7 @@ func remedies() []remedy {
 			"Make Multus' configuration a list with \"disableCheck\": true, or use the network as net1",
 	}, {
 		says: says(`context deadline|no answer from the API server|Client\.Timeout|^error waiting for pod: .*(?:timeout|timed out|connection re(?:fused|set)|too many requests|unable to handle|EOF$|not found$)`),
-		cure: "The node or the API server is busy, and the kubelet tries again", isTransient: true,
+		cure: busyCure, isTransient: true,
 	}}
 }
 

@@ -65,7 +65,7 @@ func parse[T any](t testing.TB, format string, args ...any) *T {
 }
 
 // start runs the reconciler with the controller's account until the test ends. It counts the requests about pods.
-func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) *admission.AffinityReader {
+func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) Reader {
 	config = apitest.As(t, cluster.NewRESTConfig(config, "test"), apitest.ControllerAccount)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
@@ -78,11 +78,11 @@ func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) *admiss
 	ctx, client := t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	settings := forecast.Facts{Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil), Sources: feature.PoolSources()}
 	term := reconcile.Term{Cluster: client, Caches: reconcile.NewCaches(ctx, client, 0), Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-	c := Config{Reader: admission.NewAffinityReader(client, settings, nil), Namespace: "kube-system"}
+	c := Config{Reader: Reader{client, admission.NewFactsReader(client, settings, nil)}, Namespace: "kube-system"}
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { term.Caches.Run(ctx) })
-	running.Go(func() { c.Reader.Run(ctx) })
+	running.Go(func() { c.Reader.Facts.Run(ctx) })
 	running.Go(func() { apitest.Check(t, c.Duty(ctx, term).Run(ctx)) })
 	return c.Reader
 }
@@ -91,7 +91,7 @@ func start(t *testing.T, config *rest.Config, podRequests *atomic.Int64) *admiss
 type site struct {
 	*testing.T
 	*memtest.Cluster
-	reader      *admission.AffinityReader
+	reader      Reader
 	podRequests atomic.Int64
 }
 

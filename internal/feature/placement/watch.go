@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -40,7 +40,7 @@ const (
 // Config holds the dependencies and settings of the duty.
 type Config struct {
 	// Reader is the one of the webhook.
-	Reader *admission.AffinityReader
+	Reader Reader
 	// Namespace is Holdfast's own, whose pods get no affinity.
 	Namespace string
 	// ClusterNetwork is the NetworkAttachmentDefinition for eth0 of pods that name none.
@@ -140,7 +140,7 @@ func (r *reconciler) addEventHandlers(limited chan<- struct{}) error {
 		if was != nil && was.UID == is.UID && was.Generation == is.Generation {
 			return
 		}
-		if affinity.LimitsNodes(is) {
+		if forecast.LimitsNodes(is) {
 			select {
 			case limited <- struct{}{}:
 			default:
@@ -199,7 +199,7 @@ func (r *reconciler) enqueueAll() {
 }
 
 func (r *reconciler) somePoolLimitsNodes() bool {
-	return slices.ContainsFunc(r.Caches.Pools.All(), affinity.LimitsNodes)
+	return slices.ContainsFunc(r.Caches.Pools.All(), forecast.LimitsNodes)
 }
 
 // watchPodsWhileNeeded watches Pending pods, until no pod can be misplaced or ctx ends.

@@ -55,6 +55,8 @@ type Facts struct {
 	IPAMClaims map[string]*ipamclaim.IPAMClaim
 	// NICs lists the interfaces that the pod gets without Multus.
 	NICs []Attachment
+	// ServiceCIDRs returns the networks of Services. It may be nil.
+	ServiceCIDRs func() []netip.Prefix
 }
 
 // Attachment is what the runtime's request and the pod's other objects say about one interface.
@@ -98,6 +100,11 @@ func NetworkNames(pod *selection.Pod, clusterNetwork string) (names []string) {
 		}
 	}
 	return names
+}
+
+// LimitsNodes reports whether a pool's addresses work only on some nodes.
+func LimitsNodes(pool *v2beta1.SpiderIPPool) bool {
+	return len(pool.Spec.NodeName) > 0 || pool.Spec.NodeAffinity != nil || pool.Spec.PerNode != nil
 }
 
 // PoolsByName implements [selection.Pools] with a map.

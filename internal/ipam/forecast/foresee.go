@@ -26,8 +26,12 @@ type Interface struct {
 	IsFinal bool
 }
 
-// Interfaces returns the names of the interfaces that a pod gets from Multus, followed by its NICs.
+// Interfaces returns the names of the interfaces that a pod gets from Multus, followed by its NICs. It fails if
+// Multus would.
 func (f *Facts) Interfaces(pod *selection.Pod) ([]string, error) {
+	if err := pod.CheckNetworkAnnotations(); err != nil {
+		return nil, err
+	}
 	names, err := pod.Interfaces()
 	for _, nic := range f.NICs {
 		names = append(names, nic.Name)
@@ -42,17 +46,19 @@ func (f *Facts) Foresee(pod *selection.Pod, ifname string, node *corev1.Node) *I
 	if len(i.Input.Config.Ranges) > 0 && selection.HasRuntimeAddresses(&i.Input) {
 		i.Input.Config.Ranges = i.Input.Config.Ranges.WithoutStatic()
 	}
+	if i.Err = i.Input.CheckNetwork(f.Settings.SharedNamespaces); i.Err != nil {
+		i.Network = Network{Name: i.Network.Name} // A tenant learns nothing about it.
+		return i
+	}
 	if i.Network.HasOtherIPAM() {
 		return i
 	}
-	if i.Err = i.Input.CheckNetwork(f.Settings.SharedNamespaces); i.Err != nil {
-		i.Network = Network{Name: i.Network.Name}
-		return i
-	}
-	if f.Pools != nil {
-		if i.Selected, i.Err = selection.SelectByVersion(i.Input); len(i.Selected.Unserved) > 0 {
-			i.Err = i.Selected.Unserved[0].Err
+	if f.Pools == nil {
+		if !hasPlainList(pod.Object) {
+			i.Selected.Chosen, i.Err = i.Input.Choices()
 		}
+	} else if i.Selected, i.Err = selection.SelectByVersion(i.Input); len(i.Selected.Unserved) > 0 {
+		i.Err = i.Selected.Unserved[0].Err
 	}
 	final := cmp.Or(i.Network.fault(), errClaim)
 	i.Err, i.IsFinal = cmp.Or(final, i.Err), final != nil

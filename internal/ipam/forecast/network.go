@@ -44,8 +44,9 @@ type Network struct {
 	StaticAddresses []string
 	// Routes lists the destinations of the key "routes" that compete with the first interface's default route.
 	Routes []netip.Prefix
-	// CleanGateway is set if a pool's gateway makes no default route on a secondary interface.
-	CleanGateway bool
+	// CleanGateway is set if a pool's gateway makes no default route. HasFormerKeys is set if that holds only for a secondary
+	// interface, because the keys of a former IPAM stand in for clean_gateway.
+	CleanGateway, HasFormerKeys bool
 }
 
 // Plugin is one plugin of a network.
@@ -140,7 +141,7 @@ func (n *Network) parseIPAM(text json.RawMessage) error {
 	}
 	n.IPAM, n.IPv4, n.IPv6, n.MatchMasterSubnet = cmp.Or(own.Type, "none"), own.IPv4, own.IPv6, own.MatchMasterSubnet
 	if strings.EqualFold(own.Type, "holdfast") {
-		n.IPAM, n.Invalid = OwnIPAM, fmt.Sprintf(`there is no CNI plugin %s: write "type": %q in the network's "ipam", which is the name of Holdfast's plugin`, own.Type, OwnIPAM)
+		n.IPAM, n.Invalid = OwnIPAM, MisnamedIPAM(own.Type).Error()
 	}
 	if n.IPAM != OwnIPAM {
 		return nil
@@ -152,7 +153,8 @@ func (n *Network) parseIPAM(text json.RawMessage) error {
 	if err != nil {
 		n.Config.Ranges, n.Invalid = nil, bounded.Shorten(err.Error(), bounded.MessageBytes)
 	}
-	n.Routes, n.CleanGateway = keys.CompetingRoutes(), *cmp.Or(own.CleanGateway, new(len(n.Config.Ranges)+len(keys.Routes) > 0))
+	n.Routes, n.CleanGateway = keys.CompetingRoutes(), own.CleanGateway != nil && *own.CleanGateway
+	n.HasFormerKeys = own.CleanGateway == nil && len(n.Config.Ranges)+len(keys.Routes) > 0
 	return nil
 }
 

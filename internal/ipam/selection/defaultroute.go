@@ -14,8 +14,7 @@ func (p *Pod) DeclinesDefaultRoute(ifname string) bool {
 // RequestsRoute reports whether the pod's [RoutesAnnotation] lists the route.
 func (p *Pod) RequestsRoute(route Route) bool { return slices.Contains(p.routes.value, route) }
 
-// HasMultusDefaultRoute reports whether one of the pod's secondary networks has Multus' key default-route.
-// Multus then removes the default routes of the other interfaces.
-func (p *Pod) HasMultusDefaultRoute() bool {
-	return slices.ContainsFunc(p.secondaryNetworks.value, func(n multusNetwork) bool { return n.DefaultRoute != nil })
+// HasMultusDefaultRoute reports whether the secondary network of an interface has Multus' key default-route.
+func (p *Pod) HasMultusDefaultRoute(ifname string) bool {
+	return slices.ContainsFunc(p.secondaryNetworks.value, func(n multusNetwork) bool { return n.Interface == ifname && n.DefaultRoute != nil })
 }

@@ -136,7 +136,11 @@ func (in *Input) networkMismatchReason(pool *v2beta1.SpiderIPPool) string {
 		}
 		listed = append(listed, name)
 	}
-	return appendSpiderpoolWording(reasonIfNotListed("multusName", listed, "network", network), same)
+	reason := reasonIfNotListed("multusName", listed, "network", network)
+	if _, bare, _ := strings.Cut(network, "/"); reason != "" && slices.Contains(pool.Spec.MultusName, bare) {
+		reason += fmt.Sprintf(", where %s means %s/%[1]s, so write %[3]s there", bare, in.InstallNamespace, network)
+	}
+	return appendSpiderpoolWording(reason, same)
 }
 
 // appendSpiderpoolWording appends Spiderpool's error text to the reason why a pool is refused, because users'

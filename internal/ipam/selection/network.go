@@ -35,6 +35,8 @@ type multusNetwork struct {
 	Interface string `json:"interface"`
 	// IPs holds the static addresses that the pod requests, as a JSON list of strings.
 	IPs json.RawMessage `json:"ips"`
+	// MAC is the hardware address that the pod requests, as a JSON string.
+	MAC json.RawMessage `json:"mac"`
 	// CNIArgs holds the arguments that Multus passes to the plugins under the key args.cni.
 	CNIArgs json.RawMessage `json:"cni-args"`
 	// DefaultRoute is set if the network has the key default-route.
@@ -173,7 +175,7 @@ func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork
 		return nil, fmt.Errorf("the pod's annotation %s is too large: %w", key, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the pod's annotation %s has an invalid format: %s", key, describeJSONError(err))
+		return nil, fmt.Errorf(`the pod's annotation %s has an invalid format: %s: want JSON like [{"name":"lan"}]`, key, describeJSONError(err))
 	}
 	for i := range networks {
 		if networks[i].Name == "" {

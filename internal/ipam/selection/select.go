@@ -174,9 +174,9 @@ func SelectByVersion(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
 	selected, err := in.selectPools()
 	for i, u := range selected.Unserved {
-		selected.Unserved[i].Err = in.wrapIfOnWrongNode(u)
+		selected.Unserved[i].Err = in.adviseOnTemplate(in.wrapIfOnWrongNode(u))
 	}
-	return selected, err
+	return selected, in.adviseOnTemplate(err)
 }
 
 func (in *Input) selectPools() (SelectedPools, error) {

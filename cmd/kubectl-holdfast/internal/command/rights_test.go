@@ -17,8 +17,8 @@ import (
 func (c *cluster) viewer() {
 	c.Helper()
 	role := &rbacv1.Role{ObjectMeta: metav1.ObjectMeta{Name: "view"}, Rules: []rbacv1.PolicyRule{
-		{APIGroups: []string{""}, Resources: []string{"pods"}, Verbs: []string{"get", "list"}},
-		{APIGroups: []string{"apps"}, Resources: []string{"statefulsets"}, Verbs: []string{"get", "list"}},
+		{APIGroups: []string{""}, Resources: []string{"pods", "events"}, Verbs: []string{"get", "list"}},
+		{APIGroups: []string{"apps"}, Resources: []string{"statefulsets", "deployments"}, Verbs: []string{"get", "list"}},
 		{APIGroups: []string{v2beta1.GroupVersion().Group}, Resources: []string{"spiderendpoints"}, Verbs: []string{"get", "list"}},
 	}}
 	_, err := c.kube.RbacV1().Roles(c.namespace).Create(c.Context(), role, metav1.CreateOptions{})
@@ -55,7 +55,6 @@ func TestViewerOfANamespaceSeesItsPodsAndLearnsWhatIsHidden(t *testing.T) {
 	for _, test := range []struct{ line, says string }{
 		{"show 10.71.0.40", "the holder of 10.71.0.40 is unknown: you may not read"},
 		{"free rights", "you may not read pool rights"},
-		{"why web-0", "you may not read SpiderIPPools"},
 		{"show node/rights-a", "you may not read node rights-a"},
 	} {
 		if code, out, errOut := c.run(strings.Fields(test.line)...); code == 0 || out != "" || !strings.Contains(errOut, test.says) {

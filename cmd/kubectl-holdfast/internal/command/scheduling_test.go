@@ -60,7 +60,7 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
   template: {metadata: {labels: {a: b}, annotations: {ipam.spidernet.io/ippool: '{"ipv4":["late"]}'}}, spec: {containers: [{name: c, image: i}]}}}}`
 	answers(fmt.Sprintf(chart, "pending-a", "Deployment"), "why -f -", 0, "before SpiderIPPool late, as Helm does it")
 	answers(fmt.Sprintf(chart, "worker", "Deployment"), "why -f -", 1, "names worker, and the cluster has no such node", "work on other nodes\n")
-	answers(fmt.Sprintf(chart, "pending-a", "DaemonSet"), "why -f -", 1, "limit its DaemonSet to the pool's nodes")
+	answers(fmt.Sprintf(chart, "pending-a", "DaemonSet"), "why -f -", 1, "DaemonSet to the pool's nodes")
 
 	pod.Name = "early"
 	_, err = c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), pod, metav1.CreateOptions{})

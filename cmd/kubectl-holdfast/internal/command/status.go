@@ -84,7 +84,7 @@ func (s *cliSession) awaitStatus(ctx context.Context, timeout time.Duration) (re
 func pollStatus(ctx context.Context, r *reader.Reader, timeout time.Duration, step func(string)) (*health.Report, error) {
 	for end := time.Now().Add(timeout); ; r = r.Again() {
 		report, err := readStatus(ctx, r)
-		if works := err == nil && !report.Has(health.Failing); works || !time.Now().Before(end) {
+		if works := err == nil && !report.Has(health.Failing) && !report.IsSlow; works || !time.Now().Before(end) {
 			return report, err
 		}
 		step("waiting: " + describeWait(report, err))
@@ -110,7 +110,7 @@ func describeWait(report *health.Report, err error) string {
 	for _, c := range report.Components {
 		if c.Verdict == health.Failing && c.Ready < c.Wanted {
 			return fmt.Sprintf("%s is ready on %d of %d nodes", c.Name, c.Ready, c.Wanted)
-		} else if c.Verdict == health.Failing {
+		} else if c.Verdict == health.Failing || c.Name == health.Webhook && report.IsSlow {
 			return c.Name + ": " + c.Detail
 		}
 	}

@@ -24,6 +24,7 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 			"refused and for what reason, and why the pod has the address that it has. For a pod or workload that names\n" +
 			"a subnet, show its automatic pool, or why that is missing or small. With -f, answer as if the files were applied,\n" +
 			"with their subnets, pools, networks, reservations, namespaces and exported addresses. Nothing is written.\n" +
+			"For a workload it also judges the replicas and the updates. Without the right to read pools, it uses the events.\n" +
 			"It also asks the nodes for the network's master, and prints the warnings that kubectl apply would print.\n" +
 			"The exit code is 1 if an interface would get no address, a pod would find no node, or an object would be refused.",
 		Example: `  # Why does this pod have this address, or none?
@@ -80,8 +81,8 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return addNamespaceHint(err)
 	}
-	pods := []*corev1.Pod{pod}
-	cluster, hidden, err := r.LoadPoolChoiceInputs(ctx, pods)
+	pods, owner := []*corev1.Pod{pod}, r.ReadOwner(ctx, pod)
+	cluster, hidden, err := r.LoadReadableInputs(ctx, pods)
 	if err != nil {
 		return err
 	}
@@ -100,9 +101,11 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 		}
 	}
 	e := &explanation{Interfaces: answers, Scheduling: scheduling, pools: cluster.Pools}
-	if r.CheckMasters(ctx, answers); !e.fails() {
-		e.Refusal, e.RefusedAt = r.LastRefusal(ctx, pod)
+	last := r.LastRefusal(ctx, pod)
+	if r.CheckMasters(ctx, answers); !hasEnded {
+		e.Findings = why.WithoutRepetitions(cluster.JudgePod(ctx, pod, owner, last.Text != "", answers), answers)
 	}
+	e.quote(last)
 	if err := s.printExplanation(e); err != nil {
 		return err
 	}
@@ -123,10 +126,10 @@ func addNamespaceHint(err error) error {
 func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluster *why.PoolChoiceInputs, pods []*corev1.Pod) ([]why.InterfacePoolChoice, error) {
 	var all []why.InterfacePoolChoice
 	for _, pod := range pods {
-		answers, err := cluster.ExplainPoolChoices(pod)
-		if err != nil {
-			return nil, err
+		if pod.Spec.HostNetwork {
+			return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
 		}
+		answers := cluster.ExplainPod(pod)
 		if err := r.AddCurrentAddresses(ctx, pod, answers); err != nil {
 			return nil, err
 		}

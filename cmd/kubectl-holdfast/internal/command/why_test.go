@@ -135,7 +135,7 @@ func TestWhyTellsNodesApart(t *testing.T) {
 	}
 	code, out, errOut := c.pipe(twoRacks, "why", "-f", "-", "-o", "wide")
 	for node, says := range map[string]string{
-		"racks-a": "rack-1   5      can be used", "racks-b": "rack-2   5      can be used", "racks-c": "no pool that is named can be used",
+		"racks-a": "rack-1   5      can be used", "racks-b": "rack-2   5      can be used", "racks-c": "none of the IPv4 pools named by",
 	} {
 		if !slices.ContainsFunc(strings.Split(out, "\n"), func(line string) bool {
 			return strings.HasPrefix(line, "racks/db-0") && strings.Contains(line, says) && strings.Contains(line, node)

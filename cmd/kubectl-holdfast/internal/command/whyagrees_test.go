@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -15,12 +16,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
@@ -35,8 +39,11 @@ type situation struct {
 
 	// answers has what each command has said before the pod started.
 	answers map[string]string
-	got     []cni.Address
-	failure error
+	// warnings are those of the pod's file at apply. isAllowed is set if the webhook's affinity lets the pod onto its node.
+	warnings  warningList
+	isAllowed bool
+	got       []cni.Address
+	failure   error
 }
 
 // podChange turns the pod of an unchanged StatefulSet into that of a situation.
@@ -87,6 +94,7 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 		t.Skip("it starts over a hundred pods")
 	}
 	c := newCluster(t, "foretells")
+	c.startWebhook(daemon.DefaultConfig(), "workloads", "affinity")
 	here, there := c.node("foretells-here"), c.node("foretells-there")
 	c.must(c.kubectl("label", "node", here.name, corev1.LabelHostname+"="+here.name))
 	pool := func(name string, n int) {
@@ -157,6 +165,9 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	}
 	adds.Wait()
 	for _, s := range all {
+		if fault := s.contradictionOfWebhook(); fault != "" {
+			t.Errorf("%s: %s\nkept: %s, got: %v, failure: %v\nwarnings: %q", s.description, fault, s.kept, s.got, s.failure, s.warnings)
+		}
 		for command, answer := range s.answers {
 			if fault := s.contradiction(answer); fault != "" {
 				t.Errorf("%s: %s: %s\nkept: %s, got: %v, failure: %v\n%s", s.description, command, fault, s.kept, s.got, s.failure, answer)
@@ -185,13 +196,63 @@ func (s *situation) askAndCreatePod(n *node) cni.Pod {
 	n.must(err)
 	_, s.answers["why -f"], _ = n.pipe(string(text), "why", "-f", "-", "-o", "json")
 
-	_, err = sets.Update(n.Context(), set, metav1.UpdateOptions{})
+	warned := n.kube.AppsV1().RESTClient().Put().Namespace(n.namespace).Resource("statefulsets").Name(set.Name).Body(set).WarningHandler(&s.warnings)
+	if len(pod.OwnerReferences) == 0 {
+		warned = n.kube.CoreV1().RESTClient().Post().Namespace(n.namespace).Resource("pods").Param("dryRun", metav1.DryRunAll).Body(pod).WarningHandler(&s.warnings)
+	}
+	n.must(warned.Do(n.Context()).Error())
+	placed, err := n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	n.must(err)
+	node, err := n.kube.CoreV1().Nodes().Get(n.Context(), n.name, metav1.GetOptions{})
+	n.must(err)
+	s.isAllowed, err = nodeaffinity.GetRequiredNodeAffinity(placed).Match(node)
+	n.must(err)
+
 	pod.Spec.NodeName = n.name
 	pod, err = n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), pod, metav1.CreateOptions{})
 	n.must(err)
 	_, s.answers["why POD"], _ = n.run("why", pod.Name, "-o", "json")
 	return cni.Pod{Namespace: n.namespace, Name: pod.Name, UID: string(pod.UID)}
+}
+
+type warningList []string
+
+func (l *warningList) HandleWarningHeader(_ int, _, text string) { *l = append(*l, text) }
+
+// contradictionOfWebhook says in what the agent has done otherwise than the warnings and the affinity foretold, or returns "".
+// A warning is about a pod that keeps no address, on any node, and however many addresses are free.
+func (s *situation) contradictionOfWebhook() string {
+	others := regexp.MustCompile(`(; )?pool \S+ does not have it`) // A node sees only its own pools.
+	failure, answer := others.ReplaceAllString(fmt.Sprint(s.failure), ""), others.ReplaceAllString(s.answers["why -f"], "")
+	isOnWrongNode := strings.Contains(failure, "on a wrong node")
+	isPassing := strings.Contains(failure, "exhausted") || strings.Contains(failure, "is taken")
+	isForNode := strings.Contains(failure, "is not for node")
+	switch {
+	case s.kept != "" && strings.Contains(s.description, "a required address"): // It requires the nodes of its kept address's pool.
+	case s.failure == nil && !s.isAllowed:
+		return "the affinity keeps the pod off a node that serves it"
+	case isOnWrongNode && s.isAllowed:
+		return "the affinity lets the pod onto a wrong node"
+	case s.failure != nil && len(s.warnings) == 0 && !isForNode && !isPassing && s.kept == "":
+		return "apply is silent"
+	}
+	for _, warning := range s.warnings {
+		text := others.ReplaceAllString(strings.TrimPrefix(warning, admission.ForecastPrefix), "")
+		if _, cause, ok := strings.Cut(text, " gets no address on eth0: "); ok {
+			text = cause
+		}
+		isAboutSize := strings.Contains(text, "there are only 0 addresses")
+		switch quoted, _ := json.Marshal(text); {
+		case s.kept == "" && s.failure == nil:
+			return "apply warns about a pod that starts"
+		case s.kept != "" || isForNode || isAboutSize:
+		case !strings.Contains(failure, text):
+			return "warning and event have two texts"
+		case !strings.Contains(answer, strings.Trim(string(quoted), `"`)):
+			return "warning and why have two texts"
+		}
+	}
+	return ""
 }
 
 // contradiction says in what the agent has done otherwise than an answer foretold, or returns "".

@@ -30,10 +30,7 @@ func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources,
 	if err != nil {
 		return s.refuseFiles(files, err)
 	}
-	if err = s.explainObjects(ctx, r, files); err == nil && warningsAsErrors && len(files.Warnings()) > 0 {
-		return &exitError{code: exitFailed}
-	}
-	return err
+	return s.explainObjects(ctx, r, files, warningsAsErrors)
 }
 
 // explainWorkload answers `kubectl holdfast why KIND/NAME` for the next pods of a workload in the cluster.
@@ -50,11 +47,11 @@ func (s *cliSession) explainWorkload(ctx context.Context, kind manifest.Kind, na
 	if err != nil {
 		return addNamespaceHint(err)
 	}
-	return s.explainObjects(ctx, r, files)
+	return s.explainObjects(ctx, r, files, false)
 }
 
 // explainObjects prints what the pods of the objects would get, and returns the error that sets the exit code.
-func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files *manifest.Files) error {
+func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files *manifest.Files, warningsAsErrors bool) error {
 	explained, err := r.ExplainFiles(ctx, files)
 	if err != nil || len(files.Faults()) > 0 {
 		return s.refuseFiles(files, err)
@@ -62,12 +59,15 @@ func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files
 	if len(explained.Interfaces) == 0 {
 		files.Notes = append(files.Notes, "the files make no pods, and nothing in them was refused")
 	}
-	e := &explanation{Interfaces: explained.Interfaces, Scheduling: explained.Scheduling, Warnings: files.Warnings(), pools: explained.Pools}
+	e := &explanation{Interfaces: explained.Interfaces, Scheduling: explained.Scheduling, Findings: explained.Findings, Warnings: files.Warnings(), pools: explained.Pools}
+	for _, last := range explained.Refused {
+		e.quote(last)
+	}
 	if err := s.printExplanation(e); err != nil {
 		return err
 	}
 	s.printWrappedLines("warning", e.Warnings)
-	if s.printWrappedLines("note", files.Notes); e.fails() {
+	if s.printWrappedLines("note", files.Notes); e.fails() || warningsAsErrors && len(e.Warnings)+len(e.Findings) > 0 {
 		return &exitError{code: exitFailed}
 	}
 	return nil

@@ -22,9 +22,9 @@ func TestWhyAgreesWithTheAgentThatAKeptAddressNeedsNoUsablePool(t *testing.T) {
 	const resumes = "It starts again with what it keeps, but a new pod gets no address on eth0"
 	c.says("why web", 0, "Its next start fails on eth0")
 	c.says("why resumes-0", 0, resumes)
-	c.says("why resumes-0 -o wide", 0, "a new pod gets no address: no pool that is named can be used")
-	c.says("why resumes-0 -o json", 0, `"noNewAddress": "no pool`)
-	c.says("why resumes-0 -o json", 0, `"error": "no pool`)
+	c.says("why resumes-0 -o wide", 0, "a new pod gets no address: none of the IPv4 pools named by")
+	c.says("why resumes-0 -o json", 0, `"noNewAddress": "none of the IPv4 pools`)
+	c.says("why resumes-0 -o json", 0, `"error": "none of the IPv4 pools`)
 	if next := first.restartOn(a); next.addrs[0] != first.addrs[0] {
 		t.Errorf("the next pod has %s, want %s", next.addrs[0], first.addrs[0])
 	}

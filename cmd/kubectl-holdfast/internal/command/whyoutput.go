@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
@@ -21,14 +22,40 @@ import (
 type explanation struct {
 	Interfaces []why.InterfacePoolChoice `json:"interfaces"`
 	Scheduling []affinity.Explanation    `json:"scheduling,omitempty"`
+	// Findings has what is wrong besides the errors of the interfaces.
+	Findings []forecast.Finding `json:"findings,omitempty"`
 	// Refusal says why the last attempt to give the pod its network has failed, if its pools do not show that.
 	Refusal string `json:"refusal,omitempty"`
 	// RefusedAt is the time of the kubelet's event. After 25 events of a pod, a kubelet writes only one in five minutes.
 	RefusedAt time.Time `json:"refusedAt,omitzero"`
 	Warnings  []string  `json:"warnings,omitempty"`
 
-	pools forecast.PoolsByName
+	pools   forecast.PoolsByName
+	refusal reader.PodRefusal
 }
+
+// quote adds the last refusal of a pod, unless the explanation has a cause for which a pod waits.
+func (e *explanation) quote(last reader.PodRefusal) {
+	if !e.fails() {
+		e.refusal, e.Refusal, e.RefusedAt = last, last.Text, last.At
+	}
+}
+
+// printRefusal prints the quoted event with its age.
+func (e *explanation) printRefusal(out *terminal.Screen) {
+	age := func(at time.Time) string { return duration.HumanDuration(max(time.Since(at), 0)) }
+	if last := &e.refusal; !last.TimedOutAt.IsZero() {
+		out.Wrap("", 2, fmt.Sprintf("%s got no network at an earlier attempt: %s", last.Pod, last.Text))
+		out.Wrap("  ", 4, fmt.Sprintf("That event is %s old. The last attempt, %s ago, has only timed out.", age(last.At), age(last.TimedOutAt)))
+		return
+	}
+	out.Wrap("", 2, fmt.Sprintf("%s got no network at its last attempt: %s", e.refusal.Pod, e.Refusal))
+	if !e.RefusedAt.IsZero() {
+		out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.", age(e.RefusedAt)))
+	}
+}
+
+func isOutdated(f forecast.Finding) bool { return f.Reason == forecast.OutdatedPod }
 
 // getsNoAddress reports whether an interface has no address, and gets none.
 func getsNoAddress(a why.InterfacePoolChoice) bool {
@@ -41,7 +68,7 @@ func faultOf(a *why.InterfacePoolChoice) string { return cmp.Or(a.Error, a.NoNew
 // fails reports whether a pod does not start.
 func (e *explanation) fails() bool {
 	isBlocked := slices.ContainsFunc(e.Scheduling, func(s affinity.Explanation) bool { return s.Blocked })
-	return isBlocked || e.Refusal != "" || slices.ContainsFunc(e.Interfaces, getsNoAddress)
+	return isBlocked || e.Refusal != "" || slices.ContainsFunc(e.Findings, isOutdated) || slices.ContainsFunc(e.Interfaces, getsNoAddress)
 }
 
 // printExplanation prints sentences by default, with what keeps a pod from starting first. The format wide is a table.
@@ -66,18 +93,20 @@ func (s *cliSession) printExplanation(e *explanation) error {
 			return err
 		}
 	}
-	if i := e.Interfaces; e.Refusal != "" {
-		paragraphs = append(paragraphs, func() {
-			s.out.Wrap("", 2, fmt.Sprintf("%s/%s got no network at its last attempt: %s", i[0].Namespace, i[0].Pod, e.Refusal))
-			if !e.RefusedAt.IsZero() {
-				s.out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.",
-					duration.HumanDuration(max(time.Since(e.RefusedAt), 0))))
+	addFindings := func(stopsPod bool, label string) {
+		for _, f := range e.Findings {
+			if isOutdated(f) == stopsPod {
+				paragraphs = append(paragraphs, func() { s.out.Wrap(label, 2, f.Sentence()) })
 			}
-		})
+		}
+	}
+	if addFindings(true, ""); e.Refusal != "" {
+		paragraphs = append(paragraphs, func() { e.printRefusal(s.out) })
 	}
 	addScheduling(true)
 	addInterfaces(true)
 	addInterfaces(false)
+	addFindings(false, "Warning: ")
 	addScheduling(false)
 	for n, print := range paragraphs {
 		if n > 0 || s.output != "" {
@@ -110,7 +139,9 @@ func (e *explanation) printInterface(out *terminal.Screen, i *why.InterfacePoolC
 	}
 	for n, p := range i.Pools {
 		order, text := strconv.Itoa(n+1)+".", describeUsablePool(&p, e.pools.IsExhausted(p.Name))
-		if p.Refused != "" {
+		if p.Refused != "" && strings.Contains(faultOf(i), p.Name+" "+p.Refused) {
+			order, text = "-", "refused"
+		} else if p.Refused != "" {
 			order, text = "-", "refused: it "+p.Refused
 		} else if slices.ContainsFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }) {
 			text = "has its address"
@@ -161,6 +192,8 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 	case i.NoNewAddress != "":
 		sentences = append(sentences, fmt.Sprintf("It starts again with what it keeps, but a new pod gets no address%s: %s", place, i.NoNewAddress))
 	case len(i.Has) > 0:
+	case i.Unknown:
+		sentences = append(sentences, fmt.Sprintf("What %s gets%s depends on its pools", pod, place))
 	case len(i.Asks) > 0:
 		sentences = append(sentences, fmt.Sprintf("%s can get %s%s", pod, strings.Trim(fmt.Sprint(i.Asks), "[]"), place))
 	case len(usable) > 0:

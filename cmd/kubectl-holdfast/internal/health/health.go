@@ -58,6 +58,8 @@ type Cluster struct {
 // WebhookTrial says what has become of a dry run that needs the webhook.
 type WebhookTrial struct {
 	IsConfigured, Answers bool
+	// TimedOut is set if the API server has waited for the answer as long as it may.
+	TimedOut bool
 	// CertificateEnds is zero if the configuration has no certificate.
 	CertificateEnds time.Time
 }
@@ -66,6 +68,8 @@ type WebhookTrial struct {
 type Report struct {
 	Components []Component `json:"components"`
 	Nodes      []Lack      `json:"nodes"`
+	// IsSlow is set if the webhook has not answered in time, so that a later look may tell more.
+	IsSlow bool `json:"-"`
 }
 
 // Component describes one of Holdfast's parts.
@@ -106,7 +110,7 @@ func (r *Report) Has(v Verdict) bool {
 
 // Judge returns the state of all components.
 func Judge(c *Cluster) Report {
-	r := Report{Nodes: []Lack{}}
+	r := Report{Nodes: []Lack{}, IsSlow: c.Webhook.TimedOut && !c.Webhook.Answers}
 	for _, name := range []string{Agent, Multus, Controller} {
 		component, lacks := c.judgeDaemon(name)
 		if r.Components = append(r.Components, component); c.Unread[name] == "" {
@@ -134,6 +138,8 @@ func (c *Cluster) judgeWebhook() Component {
 		return Component{Name: Webhook, Verdict: Failing, Detail: "it has no valid certificate: a helm upgrade makes one"}
 	case !c.HasController():
 		return Component{Name: Webhook, Verdict: Failing, Detail: "no controller is ready to serve it"}
+	case w.TimedOut:
+		return Component{Name: Webhook, Verdict: Unknown, Detail: "it has not answered in time: try again when the controller's nodes are less busy. If that lasts, a firewall drops spiderpoolAgent.webhookPort there"}
 	}
 	return Component{Name: Webhook, Verdict: Failing, Detail: "the API server does not reach it: open spiderpoolAgent.webhookPort on the controller's nodes"}
 }

@@ -68,21 +68,21 @@ func (o *Object) checkPodCountAndSelector() {
 	if !ok {
 		return
 	}
-	if source.replicas != nil && *source.replicas < 0 {
-		o.Refuse("%s: it is %d: want 0 or more", source.countField, *source.replicas)
+	if source.Replicas != nil && *source.Replicas < 0 {
+		o.Refuse("%s: it is %d: want 0 or more", source.CountField, *source.Replicas)
 	}
-	if source.firstOrdinal < 0 {
-		o.Refuse("spec.ordinals.start: it is %d: want 0 or more", source.firstOrdinal)
+	if source.FirstOrdinal < 0 {
+		o.Refuse("spec.ordinals.start: it is %d: want 0 or more", source.FirstOrdinal)
 	}
-	if source.selector == nil {
+	if source.Selector == nil {
 		return
 	}
-	switch selector, err := metav1.LabelSelectorAsSelector(source.selector); {
+	switch selector, err := metav1.LabelSelectorAsSelector(source.Selector); {
 	case err != nil:
 		o.Refuse("spec.selector: %v", err)
 	case selector.Empty():
 		o.Refuse("spec.selector: it is missing: name labels of the pod template")
-	case !selector.Matches(labels.Set(source.template.Labels)):
+	case !selector.Matches(labels.Set(source.Template.Labels)):
 		o.Refuse("spec.selector: it does not match spec.template.metadata.labels")
 	}
 }

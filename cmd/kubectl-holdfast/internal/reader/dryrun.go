@@ -19,6 +19,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // DryRun asks the API server whether it would accept each object of the files. It writes nothing. A refusal
@@ -143,6 +145,20 @@ func dropWarningsAboutOwnPools(files *manifest.Files, o *manifest.Object) {
 	})
 }
 
+// dropForecasts drops the webhook's warnings about workloads, because it has not seen the other objects of the files. A
+// user who may not read pools keeps those that are not among known, unless the files have networks or pools.
+func dropForecasts(files *manifest.Files, known []forecast.Finding, arePoolsHidden bool) {
+	hasOwn := slices.ContainsFunc(files.Objects, func(o *manifest.Object) bool {
+		return strings.HasPrefix(o.Kind.Kind, "Spider") || o.Kind.Kind == "NetworkAttachmentDefinition"
+	})
+	for _, o := range files.Objects {
+		o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool {
+			isKnown := slices.ContainsFunc(known, func(f forecast.Finding) bool { return strings.Contains(text, f.Cause) })
+			return strings.HasPrefix(text, admission.ForecastPrefix) && (!arePoolsHidden || hasOwn || isKnown)
+		})
+	}
+}
+
 // sendRequest returns the body of the response, which is nil after an error.
 func sendRequest(ctx context.Context, request *rest.Request) ([]byte, error) {
 	result := request.Do(ctx)
@@ -195,7 +211,9 @@ func (r *Reader) interpretRefusal(ctx context.Context, files *manifest.Files, o 
 // and policies are ignored.
 func (r *Reader) validateInDefaultNamespace(ctx context.Context, o *manifest.Object) {
 	_, err := r.dryRunCreation(ctx, o, metav1.NamespaceDefault)
-	o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool { return !strings.Contains(text, "annotation") })
+	o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool {
+		return !strings.Contains(text, "annotation") || strings.HasPrefix(text, admission.ForecastPrefix)
+	})
 	refusal, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok || !apierrors.IsInvalid(err) || strings.HasPrefix(refusal.Error(), "admission webhook") {
 		return

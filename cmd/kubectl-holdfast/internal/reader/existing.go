@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -40,8 +41,28 @@ func (l *addressRecordsLoader) loadExistingAddresses(ctx context.Context, worklo
 		for _, name := range n.podNamesOf(w) {
 			w.Existing[name] = n.byPodName[name]
 		}
+		n.noteProgress(w)
 	}
 	return nil
+}
+
+// noteProgress records the waiting pods of a workload, and whether an update is under way. One is if a waiting pod has
+// another template than one that runs.
+func (n *namespaceAddresses) noteProgress(w *why.Workload) {
+	hashOf := func(pod *corev1.Pod) string {
+		return pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey] + pod.Labels[appsv1.ControllerRevisionHashLabelKey]
+	}
+	running := map[string]bool{}
+	for _, pod := range n.pods {
+		switch _, isOwn := w.Existing[pod.Name]; {
+		case !isOwn || pod.DeletionTimestamp != nil || cluster.HasTerminalPhase(pod):
+		case cluster.AwaitsAddress(pod):
+			w.Waiting = append(w.Waiting, pod)
+		default:
+			running[hashOf(pod)] = true
+		}
+	}
+	w.IsUpdating = len(running) > 0 && (w.IsUpdating || slices.ContainsFunc(w.Waiting, func(pod *corev1.Pod) bool { return len(running) > 1 || !running[hashOf(pod)] }))
 }
 
 // podNamesOf returns the names of the pods that a workload has, and keeps when it is applied.

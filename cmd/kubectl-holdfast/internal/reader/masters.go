@@ -55,15 +55,23 @@ func (r *Reader) DescribeNodes(ctx context.Context, agents []*corev1.Pod) map[st
 	return byNode
 }
 
-// LastRefusal returns why the last attempt to give a waiting pod its network has failed, and the time of the kubelet's
-// event. It returns "" if there was none, or if the operator may not read events.
-func (r *Reader) LastRefusal(ctx context.Context, pod *corev1.Pod) (text string, at time.Time) {
+// PodRefusal says why an attempt to give a pod its network has failed.
+type PodRefusal struct {
+	// Pod is namespace/name. Text is empty if no attempt has failed.
+	Pod, Text string
+	// At is the time of the event. TimedOutAt is that of a later attempt which has failed for a passing cause, or zero.
+	At, TimedOutAt time.Time
+}
+
+// LastRefusal returns the last lasting cause in the events of a waiting pod, or else the last passing one. The result is
+// empty if the operator may not read events.
+func (r *Reader) LastRefusal(ctx context.Context, pod *corev1.Pod) PodRefusal {
 	if !cluster.AwaitsAddress(pod) || pod.Spec.NodeName == "" {
-		return "", at
+		return PodRefusal{}
 	}
 	events, _ := r.events(ctx, pod.Namespace, field("involvedObject.uid", string(pod.UID)))
 	if last, ok := refusal.NewExplainer().Latest(events); ok {
-		return last.String(), last.At
+		return PodRefusal{pod.Namespace + "/" + pod.Name, last.String(), last.At, last.TimedOutAt}
 	}
-	return "", at
+	return PodRefusal{}
 }

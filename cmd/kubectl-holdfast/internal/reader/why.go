@@ -14,7 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -32,6 +35,15 @@ func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Po
 // LoadPoolChoiceInputs reads the objects that decide which pools the pods may use. The second result has a
 // warning for each object that could not be read.
 func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
+	c, warnings, err := r.LoadReadableInputs(ctx, pods)
+	if err == nil && c.PoolsAreHidden {
+		return nil, nil, &forbiddenError{"SpiderIPPools"}
+	}
+	return c, warnings, err
+}
+
+// LoadReadableInputs is [Reader.LoadPoolChoiceInputs] for a user who may lack the right to read pools.
+func (r *Reader) LoadReadableInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
 	l := newAddressRecordsLoader(r)
 	c, err := l.loadPoolsNodesAndSettings(ctx, pods)
 	if err != nil {
@@ -45,7 +57,30 @@ func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (
 		return nil, nil, err
 	}
 	err = l.loadClaimsAndNetworks(ctx, c, pods)
-	return c, l.found.Warnings, err
+	return c, l.notes(c), err
+}
+
+// notes returns what could not be read. A user who may not read pools lacks most other rights too, and gets one note.
+func (l *addressRecordsLoader) notes(c *why.PoolChoiceInputs) []string {
+	if c.PoolsAreHidden {
+		return []string{"you may not read SpiderIPPools, so the answer has only what the objects and events of the namespace show"}
+	}
+	return l.found.Warnings
+}
+
+// ReadOwner returns the workload of a pod that waits for its network. It returns nil for any other pod, and if the workload
+// cannot be read.
+func (r *Reader) ReadOwner(ctx context.Context, pod *corev1.Pod) *why.Workload {
+	kindName, name := identity.TopOwner(pod)
+	kind, isKnown := manifest.FindWorkloadKind(kindName)
+	if !isKnown || !cluster.AwaitsAddress(pod) {
+		return nil
+	}
+	files, err := r.ReadWorkload(ctx, kind, pod.Namespace, name)
+	if err != nil {
+		return nil
+	}
+	return files.Objects[0].Workload()
 }
 
 // findReservation returns the name of a SpiderReservedIP that has the address.
@@ -81,8 +116,9 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 			c.Renumbering[request.Address] = request.Describe()
 		}
 	}
-	if l.found.Pools == nil {
-		return nil, &forbiddenError{"SpiderIPPools"}
+	c.PoolsAreHidden, c.ServiceCIDRs = l.found.Pools == nil, func() []netip.Prefix {
+		coordinators, _ := l.coordinators(ctx) // Without them, only default routes are judged.
+		return forecast.ServiceCIDRsOf(coordinators...)
 	}
 	return c, nil
 }
@@ -147,10 +183,10 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 	var names []string
 	for _, pod := range pods {
 		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
-		interfaces, err := decoded.Interfaces()
-		if err != nil {
-			return err
+		if pod.Spec.HostNetwork || decoded.CheckNetworkAnnotations() != nil { // The pod's explanation says so.
+			continue
 		}
+		interfaces, _ := decoded.Interfaces()
 		for _, ifname := range interfaces {
 			n := forecast.NetworkOf(decoded, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
@@ -172,11 +208,11 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 			if err := l.turnForbiddenIntoWarning("NetworkAttachmentDefinition "+full, err); err != nil {
 				return err
 			}
-			c.Networks[full] = forecast.Network{Name: full}
+			c.Networks[full] = l.renderNetwork(ctx, namespace, name)
 			continue
 		}
-		if c.Networks[full], err = forecast.ParseNetwork(full, stored.Spec.Config); err != nil {
-			return err
+		if c.Networks[full], err = forecast.ParseNetwork(full, stored.Spec.Config); bounded.IsExceeded(err) {
+			l.addWarning(err)
 		}
 	}
 	for _, full := range slices.Sorted(maps.Keys(c.Networks)) {
@@ -185,6 +221,16 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 		}
 	}
 	return nil
+}
+
+// renderNetwork returns the network of a SpiderMultusConfig, which the role view may read. Without one, it is unknown.
+func (r *Reader) renderNetwork(ctx context.Context, namespace, name string) forecast.Network {
+	var rendered multus.RenderedNetworkAttachment
+	if config, err := r.kinds.MultusConfigs(namespace).Get(ctx, name, metav1.GetOptions{}); err == nil && config.DefinitionName() == name {
+		rendered, _ = multus.Render(config) // The configuration of an invalid one is empty.
+	}
+	network, _ := forecast.ParseNetwork(namespace+"/"+name, rendered.Config)
+	return network
 }
 
 // StaticAddressHolders finds out which of the static addresses that an interface requests are already taken.

@@ -23,14 +23,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
+
+// maxJudgedWaitingPods limits the pods of a workload whose events are read.
+const maxJudgedWaitingPods = 3
 
 // ExplainedFiles says what the pods of some files would get after all files are applied.
 type ExplainedFiles struct {
 	Interfaces []why.InterfacePoolChoice
 	// Scheduling has one explanation for each workload whose pods get node affinity for their addresses.
 	Scheduling []affinity.Explanation
+	// Findings has what is wrong besides the errors of the interfaces.
+	Findings []forecast.Finding
+	// Refused has the last failures of the first waiting pods of a workload that is in the cluster.
+	Refused []PodRefusal
 	// Pools are the pools as they would be.
 	Pools forecast.PoolsByName
 }
@@ -54,6 +60,7 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	if err != nil {
 		return nil, err
 	}
+	dropForecasts(files, nil, c.PoolsAreHidden)
 	if files.CheckRules(c.Pools, c.Settings); len(files.Faults()) > 0 {
 		return &ExplainedFiles{}, nil
 	}
@@ -70,11 +77,6 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 		return nil, err
 	}
 	networksOfFiles := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Networks)), func(name string) bool { return name == "" })
-	// The plan explains a pod whose interfaces are unknown, and such a pod has no networks to read.
-	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
-		_, err := selection.Interfaces(pod)
-		return err != nil || pod.Spec.HostNetwork
-	})
 	if err := l.loadClaimsAndNetworks(ctx, c, pods); err != nil {
 		return nil, err
 	}
@@ -85,8 +87,21 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	choices, err := l.judgePlan(ctx, plan)
 	r.CheckMasters(ctx, choices)
 	choices = append(choices, c.JudgeUnusedNetworks(networksOfFiles, choices)...)
-	files.Notes = append(files.Notes, l.found.Warnings...)
-	return &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}, err
+	files.Notes = append(files.Notes, l.notes(c)...)
+	explained := &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}
+	for _, w := range workloads {
+		w.Waiting = slices.DeleteFunc(w.Waiting[:min(len(w.Waiting), maxJudgedWaitingPods)], func(pod *corev1.Pod) bool {
+			last := r.LastRefusal(ctx, pod)
+			if last.Text != "" && files.IsStored {
+				explained.Refused = append(explained.Refused, last)
+			}
+			return last.Text == "" && !c.IsRefused(pod) // The pod is merely starting.
+		})
+		explained.Findings = append(explained.Findings, c.JudgeWorkload(ctx, w, choices)...)
+	}
+	dropForecasts(files, explained.Findings, c.PoolsAreHidden)
+	explained.Findings = why.WithoutRepetitions(explained.Findings, choices)
+	return explained, err
 }
 
 // ReadWorkload returns files that have only a workload of the cluster.

@@ -310,6 +310,8 @@ func (v *verdicts) judgeWayThroughNode(o *observation) (ownNode, service Outcome
 		d.Problem = "the node does not reach the pod, so probes fail, and the pod does not reach a Service"
 	}
 	switch {
+	case v.plan.harmfulRoute != nil:
+		d.Cause, d.Do = v.plan.harmfulRoute.Cause, v.plan.harmfulRoute.Cure
 	case v.plan.Interface == FirstInterface && !v.plan.HasCoordinator:
 		d.Cause = "the network has no coordinator, which connects a pod with its node"
 		d.Do = "set enableCoordinator in the SpiderMultusConfig, or use the network only for " + SecondInterface

@@ -67,6 +67,8 @@ type Plan struct {
 	// device is the resource of which each pod needs one, or empty.
 	device corev1.ResourceName
 	pools  forecast.PoolsByName
+	// harmfulRoute is the finding about a route that takes the traffic for Services, or nil.
+	harmfulRoute *forecast.Finding
 }
 
 // Node is a node that is tried.
@@ -119,6 +121,11 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 	choices, err := inputs.ExplainPoolChoices(model)
 	if err != nil {
 		return nil, err
+	}
+	for _, f := range inputs.Facts(model).JudgePod(model) {
+		if f.Reason == forecast.SecondDefaultRoute {
+			p.harmfulRoute = &f
+		}
 	}
 	return p, p.chooseNodes(ctx, r, inputs.Nodes, slices.DeleteFunc(choices, func(c why.InterfacePoolChoice) bool { return c.Name != p.Interface }))
 }

@@ -61,7 +61,11 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsB
 	}
 	for _, addr := range a.Asks {
 		if holder, taken := holders[addr]; taken && a.needsAddress(selection.IPVersionOf(addr)) {
-			a.fail("%s is taken by %s: choose another address, or wait until it is free", addr, holder)
+			cure := "choose another address, or wait until it is free"
+			if f, isOwnPredecessor := forecast.JudgeHolder(a.input.Decoded, strings.TrimPrefix(holder, "pod ")); isOwnPredecessor {
+				cure = f.Error()
+			}
+			a.fail("%s is taken by %s: %s", addr, holder, cure)
 			return
 		}
 	}
@@ -113,6 +117,8 @@ func (a *InterfacePoolChoice) explainAddress(addr netip.Addr, pool string, outli
 	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p CandidatePool) bool { return p.Refused != "" })
 	place := slices.IndexFunc(usable, func(p CandidatePool) bool { return p.Name == pool })
 	switch {
+	case a.Unknown:
+		return "its records say so"
 	case strings.HasSuffix(a.From, "asks for "+addr.String()):
 		return "it is the static address that the pod asks for"
 	case place < 0 && outlivesPod:

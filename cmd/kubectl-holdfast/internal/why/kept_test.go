@@ -19,7 +19,7 @@ import (
 // which no address is free. The pod keeps an address in each of the pools in kept.
 func keptInFullRacks(annotations map[string]string, kept ...string) (*PoolChoiceInputs, *Workload) {
 	annotations[selection.PoolAnnotation] = `{"ipv4": ["a", "b", "c"]}`
-	w := &Workload{Kind: "StatefulSet", Namespace: "shop", Name: "db", Replicas: 1, Existing: map[string][]CurrentAddress{}}
+	w := &Workload{Workload: forecast.Workload{Kind: "StatefulSet", Namespace: "shop", Name: "db", Replicas: 1}, Existing: map[string][]CurrentAddress{}}
 	w.SetPodsFromTemplate("apps/v1", &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
 	c := &PoolChoiceInputs{
 		Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil),

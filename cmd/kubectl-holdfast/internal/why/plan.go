@@ -63,7 +63,7 @@ func (c *PoolChoiceInputs) NewPlan(workloads []*Workload, addAffinity func(*Work
 		for _, pod := range w.Pods {
 			last = p.addPod(w, pod, c.Resources[pod], false)
 		}
-		for _, pod := range w.middlePodsWithStaticAddresses() {
+		for _, pod := range w.MiddlePodsWithStaticAddresses() {
 			p.addPod(w, pod, c.Resources[w.Pods[0]], true)
 		}
 		p.addDemands(w, last)
@@ -75,11 +75,7 @@ func (c *PoolChoiceInputs) NewPlan(workloads []*Workload, addAffinity func(*Work
 func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClaims, onlyIfFailed bool) (rows []*plannedInterface) {
 	p.inputs.Resources[pod] = resources
 	p.addAffinity(w, pod)
-	choices, err := p.inputs.ExplainPoolChoices(pod)
-	if err != nil {
-		choices = []InterfacePoolChoice{{Namespace: pod.Namespace, Pod: pod.Name, Name: "-", Error: err.Error(), Foreign: pod.Spec.HostNetwork}}
-	}
-	for _, choice := range choices {
+	for _, choice := range p.inputs.ExplainPod(pod) {
 		row := &plannedInterface{InterfacePoolChoice: choice, workload: w, pods: w.Replicas, onlyIfFailed: onlyIfFailed}
 		if w.Kind == "DaemonSet" {
 			row.pods = int64(cmp.Or(len(choice.Nodes), len(p.inputs.candidateNodes(pod))))
@@ -136,6 +132,9 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 			d := byInterface[row.Name]
 			if d == nil || w.Kind == "DaemonSet" {
 				d = &demand{row: row, ipVersion: version, count: row.pods}
+				if w.Surges && w.IsUpdating {
+					d.count++
+				}
 				byInterface[row.Name], p.demands = d, append(p.demands, d)
 			}
 			d.pools = append(d.pools, slices.DeleteFunc(pools, func(name string) bool { return slices.Contains(d.pools, name) })...)
@@ -241,7 +240,7 @@ func judgeStaticAddress(addr netip.Addr, rows []*plannedInterface, obstacle Obst
 		isHolder := isOwn && obstacle.Namespace == w.Namespace
 		switch {
 		case row.pods > 1 && !w.HasNamedPods():
-			row.fail("all %d pods of %s ask for %s, and only one can have it: name a pool instead", row.pods, w, addr)
+			row.fail("%s", new(w.SameAddress(row.pods, addr)))
 		case row.has(addr), isHolder:
 		case obstacle.Text != "":
 			row.fail("%s is %s: choose another address, or wait until it is free", addr, obstacle.Text)
@@ -284,6 +283,12 @@ func (p *Plan) judgeDemands(left map[string]int64) {
 		}
 		row.fail("its IPv%d pools are exhausted: %s needs %d more and gets %d%s: %s",
 			d.ipVersion, w, d.count, d.count-missing, shared, d.row.adviceForFullPools(d.ipVersion))
+		for _, other := range p.rows { // If no address is left, the workload's first pod gets none either.
+			isSibling := other.workload == w && other.Name == row.Name && w.HasNamedPods() && !other.onlyIfFailed
+			if isSibling && missing == d.count && other.Error == "" && other.needsAddress(d.ipVersion) {
+				other.fail("%s", row.Error)
+			}
+		}
 	}
 }
 

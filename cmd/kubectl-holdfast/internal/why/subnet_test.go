@@ -20,7 +20,7 @@ import (
 // workloadInSubnet returns a workload that names a subnet of three addresses, and inputs with its automatic pool.
 func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[string]string) (*PoolChoiceInputs, *Workload) {
 	annotations[application.SubnetAnnotation] = `{"ipv4":["lan"]}`
-	w := &Workload{Kind: kind, Namespace: "shop", Name: "web", Replicas: replicas}
+	w := &Workload{Workload: forecast.Workload{Kind: kind, Namespace: "shop", Name: "web", Replicas: replicas}}
 	w.SetPodsFromTemplate(apiVersion, &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
 	stored := &subnetdemand.Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "12345"},

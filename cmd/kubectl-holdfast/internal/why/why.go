@@ -8,13 +8,9 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	schedulinghelper "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
-	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
@@ -32,6 +28,10 @@ type PoolChoiceInputs struct {
 	// Keeping says which pods get the addresses of their predecessors.
 	Keeping identity.AddressKeepingRules
 	Pools   forecast.PoolsByName
+	// PoolsAreHidden is set if the user may not read pools. An interface then has only the errors that need none.
+	PoolsAreHidden bool
+	// ServiceCIDRs returns the networks of Services. It may be nil.
+	ServiceCIDRs func() []netip.Prefix
 	// Nodes are all nodes on which a pod may run.
 	Nodes []corev1.Node
 	// Namespaces holds the metadata of namespaces by name.
@@ -77,6 +77,8 @@ type InterfacePoolChoice struct {
 	NoNewAddress string `json:"noNewAddress,omitempty"`
 	// Foreign is set if another IPAM serves the interface.
 	Foreign bool `json:"foreign,omitempty"`
+	// Unknown is set if the answer depends on pools that the user may not read.
+	Unknown bool `json:"unknown,omitempty"`
 	// Asks are the static addresses that the pod names for the interface.
 	Asks []netip.Addr `json:"asks,omitempty"`
 	// Has lists the addresses that the interface has now, or that are kept for it.
@@ -108,7 +110,10 @@ type CandidatePool struct {
 func (c *PoolChoiceInputs) Facts(pod *corev1.Pod) *forecast.Facts {
 	f := &forecast.Facts{
 		Settings: c.Settings, Keeping: c.Keeping, Sources: feature.PoolSources(), Pools: c.poolsForPod(pod), Reservation: c.Reservation,
-		Namespace: c.Namespaces[pod.Namespace], Networks: c.Networks, IPAMClaims: c.Resources[pod].IPAMClaims,
+		Namespace: c.Namespaces[pod.Namespace], Networks: c.Networks, IPAMClaims: c.Resources[pod].IPAMClaims, ServiceCIDRs: c.ServiceCIDRs,
+	}
+	if c.PoolsAreHidden {
+		f.Pools = nil
 	}
 	for _, nic := range c.Resources[pod].NICs {
 		if nic.Profile != "" {
@@ -141,6 +146,15 @@ func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) (all []InterfaceP
 	return all, nil
 }
 
+// ExplainPod is [PoolChoiceInputs.ExplainPoolChoices], with one explanation without an interface in place of an error.
+func (c *PoolChoiceInputs) ExplainPod(pod *corev1.Pod) []InterfacePoolChoice {
+	choices, err := c.ExplainPoolChoices(pod)
+	if err != nil {
+		return []InterfacePoolChoice{{Namespace: pod.Namespace, Pod: pod.Name, Name: "-", Error: err.Error(), Foreign: pod.Spec.HostNetwork}}
+	}
+	return choices
+}
+
 // explainInterface returns one explanation for each group of nodes with the same result.
 func (c *PoolChoiceInputs) explainInterface(facts *forecast.Facts, pod *selection.Pod, name string, nodes []corev1.Node) (answers []InterfacePoolChoice) {
 	for i := range nodes {
@@ -162,24 +176,11 @@ func (c *PoolChoiceInputs) explainInterface(facts *forecast.Facts, pod *selectio
 // candidateNodes returns the pod's node. For an unscheduled pod, it returns the nodes that the pod's node
 // selector, affinity and tolerations allow.
 func (c *PoolChoiceInputs) candidateNodes(pod *corev1.Pod) []corev1.Node {
-	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool {
-		if pod.Spec.NodeName != "" {
-			return n.Name != pod.Spec.NodeName
-		}
-		allowed, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(&n)
-		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, isBlockingAdminTaint, true)
-		return err != nil || !allowed || repelled
-	})
+	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool { return !forecast.MayRunOn(pod, &n) })
 	if len(nodes) == 0 { // The nodes could not be read, or no node fits yet.
 		return []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}}
 	}
 	return nodes
-}
-
-// isBlockingAdminTaint reports whether a taint blocks scheduling and was set by an administrator. Kubernetes' own
-// taints do not count, because they change with the state of the node.
-func isBlockingAdminTaint(t *corev1.Taint) bool {
-	return t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/")
 }
 
 func sameExplanation(x, y *InterfacePoolChoice) bool {
@@ -194,7 +195,7 @@ func (c *PoolChoiceInputs) explainForecast(i *forecast.Interface) InterfacePoolC
 		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(i.Network.Name, "of the nodes"), i.Network.IPAM)
 		return answer
 	}
-	if i.IsFinal {
+	if answer.Unknown = c.PoolsAreHidden && err == nil; i.IsFinal || c.PoolsAreHidden {
 		c.recordPoolSelectionError(&answer, err)
 		return answer
 	}
@@ -243,17 +244,10 @@ func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err 
 	if err == nil {
 		return
 	}
-	a.Error = err.Error()
+	f := forecast.FindingOf(forecast.NoAddress, err)
+	a.Error = f.Error()
 	if refused, ok := errors.AsType[*selection.NoUsablePoolError](err); ok {
 		c.addRefusedPools(a, refused.Refused)
-		version := ""
-		if a.selected.AsksFor(4) && a.selected.AsksFor(6) {
-			version = fmt.Sprintf("IPv%d ", refused.Version)
-		}
-		a.From, a.Error = refused.From, "no "+version+"pool that is named can be used: correct that, or name another pool"
-		if wrong, ok := errors.AsType[*selection.WrongNodeError](err); ok {
-			a.Error += ". " + wrong.Advice
-		}
+		a.From = refused.From
 	}
-	a.Error = strings.TrimPrefix(a.Error, "wrong input: ")
 }

@@ -1,34 +1,26 @@
 package why
 
 import (
-	"encoding/json"
-	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
-	"strconv"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Workload is a pod, or an object that makes pods, from a file that has not been applied yet.
 type Workload struct {
-	Kind, Namespace, Name string
-	// Replicas is the number of pods that run at the same time. It does not apply to a DaemonSet.
-	Replicas     int64
-	FirstOrdinal int64
+	forecast.Workload
 	// Selector selects the workload's existing pods. It is nil for a new workload, and for a kind without one.
 	Selector *metav1.LabelSelector
-	// Pods represent all pods of the workload.
-	Pods []*corev1.Pod
+	// IsUpdating is set if the pods of a new template are going to replace some that run.
+	IsUpdating bool
+	// Waiting lists the workload's pods that have no address yet.
+	Waiting []*corev1.Pod
 	// Existing holds by pod name the addresses that the workload's pods have, or that are kept for them.
 	Existing map[string][]CurrentAddress
 }
@@ -49,74 +41,6 @@ func CurrentAddressOf(e *lease.Endpoint, a lease.EndpointAddress, pool string) C
 		current.Kept, current.lastNode = new(selection.KeptInEndpoint(e, a, "")), e.Node
 	}
 	return current
-}
-
-// String returns the workload's kind and name.
-func (w *Workload) String() string { return w.Kind + " " + w.Namespace + "/" + w.Name }
-
-// HasNamedPods reports whether the names of the workload's pods are known in advance.
-func (w *Workload) HasNamedPods() bool { return w.Kind == "StatefulSet" || w.Kind == "Pod" }
-
-// SetPodsFromTemplate sets the field Pods. The pods of a StatefulSet differ by their ordinals, so its first and
-// last pod represent all of them. Any other workload is represented by one pod with the workload's name.
-func (w *Workload) SetPodsFromTemplate(apiVersion string, template *corev1.PodTemplateSpec) {
-	pod := &corev1.Pod{ObjectMeta: *template.ObjectMeta.DeepCopy(), Spec: template.Spec}
-	pod.Namespace, pod.Name = w.Namespace, w.Name
-	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: apiVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}}
-	if w.Kind == "VirtualMachine" { // A machine's pod belongs to its instance, which has the same name.
-		pod.OwnerReferences[0].Kind = identity.KindMachine
-	}
-	if w.Kind != "StatefulSet" {
-		w.Pods = []*corev1.Pod{pod}
-		return
-	}
-	w.Pods = []*corev1.Pod{w.podWithOrdinal(pod, w.FirstOrdinal)}
-	if w.Replicas > 1 {
-		w.Pods = append(w.Pods, w.podWithOrdinal(pod, w.FirstOrdinal+w.Replicas-1))
-	}
-}
-
-// podWithOrdinal returns a copy of a pod, with the name and labels that a StatefulSet gives to an ordinal.
-func (w *Workload) podWithOrdinal(template *corev1.Pod, ordinal int64) *corev1.Pod {
-	pod := *template
-	pod.Name = fmt.Sprintf("%s-%d", w.Name, ordinal)
-	pod.Labels = labels.Merge(pod.Labels, labels.Set{appsv1.StatefulSetPodNameLabel: pod.Name, appsv1.PodIndexLabel: strconv.FormatInt(ordinal, 10)})
-	return &pod
-}
-
-// middlePodsWithStaticAddresses returns the pods between the first and the last of a StatefulSet, as far as its
-// annotation lists addresses for them. Each is a bare pod that names only its own addresses, so that the work
-// stays linear in the length of the annotation. A pod that names a subnet keeps its owner, which decides its pool.
-func (w *Workload) middlePodsWithStaticAddresses() (pods []*corev1.Pod) {
-	byInterface, err := selection.StaticAddressesByInterface(w.Pods[0].Annotations)
-	if err != nil || w.Kind != "StatefulSet" {
-		return nil
-	}
-	byOrdinal := map[int64]map[string][]netip.Addr{}
-	for ifname, addrs := range byInterface {
-		nextOrdinal := map[bool]int64{}
-		for _, addr := range addrs {
-			ordinal := nextOrdinal[addr.Is4()]
-			nextOrdinal[addr.Is4()]++
-			if ordinal <= w.FirstOrdinal || ordinal >= w.FirstOrdinal+w.Replicas-1 {
-				continue
-			}
-			if byOrdinal[ordinal] == nil {
-				byOrdinal[ordinal] = map[string][]netip.Addr{}
-			}
-			byOrdinal[ordinal][ifname] = append(byOrdinal[ordinal][ifname], addr)
-		}
-	}
-	for _, ordinal := range slices.Sorted(maps.Keys(byOrdinal)) {
-		pod := w.podWithOrdinal(w.Pods[0], ordinal)
-		if application.SubnetAnnotationKey(pod.Annotations) == "" {
-			own, _ := json.Marshal(byOrdinal[ordinal]) // Addresses always encode.
-			pod.OwnerReferences, pod.Annotations = nil, maps.Clone(pod.Annotations)
-			pod.Annotations[selection.AddressesAnnotation] = string(own)
-		}
-		pods = append(pods, pod)
-	}
-	return pods
 }
 
 // WantsPodName reports whether a workload with named pods has a pod of this name after it is applied.

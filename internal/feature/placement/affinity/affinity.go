@@ -75,11 +75,6 @@ func namesPools(pod *corev1.Pod) bool {
 	return pod.Annotations[selection.PoolAnnotation] != "" || pod.Annotations[selection.PoolListAnnotation] != ""
 }
 
-// LimitsNodes reports whether a pool's addresses work only on some nodes.
-func LimitsNodes(pool *v2beta1.SpiderIPPool) bool {
-	return len(pool.Spec.NodeName) > 0 || pool.Spec.NodeAffinity != nil || pool.Spec.PerNode != nil
-}
-
 // NetworkNames returns the namespace/name of each Multus network of a pod.
 func NetworkNames(pod *corev1.Pod, clusterNetwork string) []string {
 	if decoded := selection.DecodePod(pod, identity.AddressKeepingRules{}); interfaceNames(decoded) != nil {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
@@ -166,15 +167,10 @@ func UnknownNodeWarnings(pools []*v2beta1.SpiderIPPool, nodes []*corev1.Node) (w
 			}
 		}
 		if unknown := slices.DeleteFunc(slices.Clone(pool.Spec.NodeName), exists.Has); len(unknown) > 0 {
-			warnings = append(warnings, DescribeUnknownNodes(pool.Name, unknown))
+			warnings = append(warnings, forecast.UnknownNodes(pool.Name, unknown).Error())
 		}
 	}
 	return sortedUnique(warnings)
-}
-
-// DescribeUnknownNodes returns the warning about names in a pool's spec.nodeName that no node has.
-func DescribeUnknownNodes(pool string, names []string) string {
-	return fmt.Sprintf("spec.nodeName of pool %s names %s, and the cluster has no such node", pool, abbreviateNames(names))
 }
 
 // adviseBlockedPod returns the ways to get a blocked pod onto a node.

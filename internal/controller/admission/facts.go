@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -26,9 +24,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// AffinityReader reads the objects that decide a new pod's node affinity. It caches all pools, and the
-// namespaces, networks and Nodes that pods have used recently. The caller must call [AffinityReader.Run].
-type AffinityReader struct {
+// FactsReader reads the facts for the forecast of a new pod. It caches all pools, and the
+// namespaces, networks and Nodes that pods have used recently. The caller must call [FactsReader.Run].
+type FactsReader struct {
 	client *cluster.Client
 	// facts has what is the same for all pods.
 	facts forecast.Facts
@@ -54,14 +52,14 @@ func indexPoolsThat(match func(*v2beta1.SpiderIPPool) bool) func(*v2beta1.Spider
 	}
 }
 
-// NewAffinityReader returns a reader that has read nothing yet.
-func NewAffinityReader(client *cluster.Client, facts forecast.Facts, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
-	r := &AffinityReader{client: client, facts: facts, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
+// NewFactsReader returns a reader that has read nothing yet.
+func NewFactsReader(client *cluster.Client, facts forecast.Facts, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *FactsReader {
+	r := &FactsReader{client: client, facts: facts, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
 		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
 	}, Indexers: cache.TypedIndexers[*v2beta1.SpiderIPPool]{
 		indexOfDefaultPools: indexPoolsThat(func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Default }),
-		indexOfLimitedPools: indexPoolsThat(affinity.LimitsNodes),
+		indexOfLimitedPools: indexPoolsThat(forecast.LimitsNodes),
 	}})
 	r.namespaces.read, r.networks.read, r.nodes.read = r.readNamespace, r.readNetwork, r.readNode
 	r.nodes.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
@@ -77,7 +75,7 @@ func NewAffinityReader(client *cluster.Client, facts forecast.Facts, renderNetwo
 }
 
 // Run keeps the caches current until ctx ends.
-func (r *AffinityReader) Run(ctx context.Context) {
+func (r *FactsReader) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { r.pools.RunWithContext(ctx) })
@@ -91,50 +89,48 @@ func (r *AffinityReader) Run(ctx context.Context) {
 	}
 }
 
-// ReadInputs returns the objects that decide a pod's node affinity. It reads nothing but the pools while none of them
-// limits its nodes, unless the pod has an added affinity. cachedNode is nil if the caller has no cache of Nodes.
-func (r *AffinityReader) ReadInputs(ctx context.Context, pod *corev1.Pod, cachedNode func(string) (*corev1.Node, bool)) (*affinity.Inputs, error) {
+// WithPools returns the facts that are the same for all pods, and the cached pools. These count as none once ctx has ended.
+func (r *FactsReader) WithPools(ctx context.Context) (forecast.Facts, error) {
 	if !watch.WaitForCacheSync(ctx, r.pools) {
-		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
+		return forecast.Facts{}, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
-	in := &affinity.Inputs{Facts: r.facts, Expired: ctx.Done()}
-	in.Pools, in.Networks = cachedPools{r.pools, ctx.Done()}, map[string]forecast.Network{}
-	if mayBeLimited := affinity.HasAdded(pod) || len(r.pools.GetIndexer().ListIndexFuncValues(indexOfLimitedPools)) > 0; !mayBeLimited || !affinity.Applies(pod) {
-		return in, nil
-	}
-	var err error
-	if in.Namespace, err = r.namespaces.get(ctx, objectKey{name: pod.Namespace}, r.watches); err != nil {
-		return nil, fmt.Errorf("read namespace %s: %w", pod.Namespace, err)
-	}
-	for _, name := range affinity.NetworkNames(pod, r.facts.Settings.ClusterNetwork) {
-		if in.Networks[name], err = r.findNetwork(ctx, name); err != nil {
-			return nil, fmt.Errorf("read network %s: %w", name, err)
-		}
-	}
-	if err := r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.facts.Keeping), in); err != nil {
-		return nil, err
-	}
-	in.LesseeOf = func(addr netip.Addr) string { return cluster.LesseeName(ctx, r.client, addr) }
-	in.Nodes = map[string]*corev1.Node{}
-	for _, name := range in.NodeNames(pod) {
-		if cachedNode != nil {
-			in.Nodes[name], _ = cachedNode(name)
-		} else if in.Nodes[name], err = r.findNode(ctx, name); err != nil {
-			return nil, fmt.Errorf("read Node %s: %w", name, err)
-		}
-	}
-	return in, nil
+	facts := r.facts
+	facts.Pools = cachedPools{r.pools, ctx.Done()}
+	return facts, nil
 }
 
-// findNode returns the name and the labels of a Node, or nil if it does not exist.
-func (r *AffinityReader) findNode(ctx context.Context, name string) (*corev1.Node, error) {
+// SomePoolLimitsNodes reports whether the addresses of any cached pool work only on some nodes.
+func (r *FactsReader) SomePoolLimitsNodes() bool {
+	return len(r.pools.GetIndexer().ListIndexFuncValues(indexOfLimitedPools)) > 0
+}
+
+// Complete adds the pod's namespace, networks and IPAMClaims to the facts. A pod with too many interfaces gets no network.
+func (r *FactsReader) Complete(ctx context.Context, facts *forecast.Facts, pod *selection.Pod) (err error) {
+	namespace := pod.Object.Namespace
+	if facts.Namespace, err = r.namespaces.get(ctx, objectKey{name: namespace}, r.watches); err != nil {
+		return fmt.Errorf("read namespace %s: %w", namespace, err)
+	}
+	if interfaces, _ := pod.Interfaces(); len(interfaces) > bounded.PlacedInterfaces {
+		return nil
+	}
+	facts.Networks = map[string]forecast.Network{}
+	for _, name := range forecast.NetworkNames(pod, facts.Settings.ClusterNetwork) {
+		if facts.Networks[name], err = r.findNetwork(ctx, name); err != nil {
+			return fmt.Errorf("read network %s: %w", name, err)
+		}
+	}
+	return r.readIPAMClaims(ctx, pod, facts)
+}
+
+// FindNode returns the name and the labels of a Node, or nil if it does not exist.
+func (r *FactsReader) FindNode(ctx context.Context, name string) (*corev1.Node, error) {
 	if !isObjectName(name) {
 		return nil, nil
 	}
 	return r.nodes.get(ctx, objectKey{name: name}, r.watches)
 }
 
-func (r *AffinityReader) readNode(ctx context.Context, _ string, o metav1.ListOptions) (*corev1.Node, string, error) {
+func (r *FactsReader) readNode(ctx context.Context, _ string, o metav1.ListOptions) (*corev1.Node, string, error) {
 	list, err := r.client.Kube().Nodes().List(ctx, o)
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err
@@ -142,18 +138,9 @@ func (r *AffinityReader) readNode(ctx context.Context, _ string, o metav1.ListOp
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: list.Items[0].Name, Labels: list.Items[0].Labels}}, list.ResourceVersion, nil
 }
 
-// readKeptAddresses adds the pod's SpiderEndpoint and IPAMClaims to the inputs. Each of them serves only one pod,
-// so a cache would save no request.
-func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.Pod, in *affinity.Inputs) error {
+// readIPAMClaims adds the pod's IPAMClaims to the facts. Each serves only one pod, so a cache would save no request.
+func (r *FactsReader) readIPAMClaims(ctx context.Context, pod *selection.Pod, in *forecast.Facts) error {
 	namespace := pod.Object.Namespace
-	if pod.Identity.Sticky && isObjectName(pod.Identity.Name) {
-		endpoint, err := r.client.Kinds().Endpoints(namespace).Get(ctx, pod.Identity.Name, metav1.GetOptions{})
-		if err == nil {
-			in.Endpoint = endpoint
-		} else if !apierrors.IsNotFound(err) {
-			return fmt.Errorf("read SpiderEndpoint %s: %w", pod.Identity.Name, err)
-		}
-	}
 	in.IPAMClaims = map[string]*ipamclaim.IPAMClaim{}
 	for _, name := range pod.IPAMClaims {
 		if !isObjectName(name) {
@@ -174,7 +161,7 @@ func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.P
 
 // readGeneratedIPAMClaims adds the IPAMClaims that KubeVirt's ipam-extensions have created for the pod's machine. Their
 // webhook runs after Holdfast's, so a new pod does not refer to them yet.
-func (r *AffinityReader) readGeneratedIPAMClaims(ctx context.Context, pod *selection.Pod, in *affinity.Inputs) error {
+func (r *FactsReader) readGeneratedIPAMClaims(ctx context.Context, pod *selection.Pod, in *forecast.Facts) error {
 	allowed := slices.ContainsFunc(slices.Collect(maps.Values(in.Networks)), func(n forecast.Network) bool { return n.AllowsPersistentIPs })
 	if !allowed || pod.Machine == "" || len(validation.IsValidLabelValue(pod.Machine)) > 0 {
 		return nil
@@ -196,7 +183,7 @@ func isObjectName(name string) bool { return len(validation.IsDNS1123Subdomain(n
 
 // findNetwork returns the network namespace/name, which may be missing. A network that is
 // applied together with its pods may not be rendered yet, so its SpiderMultusConfig counts too.
-func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (forecast.Network, error) {
+func (r *FactsReader) findNetwork(ctx context.Context, fullName string) (forecast.Network, error) {
 	namespace, name, _ := strings.Cut(fullName, "/")
 	if !isObjectName(namespace) || !isObjectName(name) {
 		return forecast.Network{}, nil
@@ -220,7 +207,7 @@ func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (fore
 	return parsed, nil
 }
 
-func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o metav1.ListOptions) (*forecast.Network, string, error) {
+func (r *FactsReader) readNetwork(ctx context.Context, namespace string, o metav1.ListOptions) (*forecast.Network, string, error) {
 	list, err := r.client.Kube().Networks(namespace).List(ctx, o)
 	if apierrors.IsNotFound(err) { // Multus is not installed.
 		return nil, "", nil
@@ -235,7 +222,7 @@ func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o me
 	return &parsed, list.ResourceVersion, nil
 }
 
-func (r *AffinityReader) readNamespace(ctx context.Context, _ string, o metav1.ListOptions) (*metav1.PartialObjectMetadata, string, error) {
+func (r *FactsReader) readNamespace(ctx context.Context, _ string, o metav1.ListOptions) (*metav1.PartialObjectMetadata, string, error) {
 	list, err := r.client.Kube().Namespaces().List(ctx, o)
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err

@@ -1,0 +1,224 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	admissionv1 "k8s.io/api/admission/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+)
+
+// A forecast tells a tenant only what the events of its pods would: it learns nothing about a network that is closed to it.
+
+const (
+	// ForecastPrefix begins each warning about a workload.
+	ForecastPrefix = "Holdfast: "
+	// forecastTimeout is how long the webhook works on a workload. The API server waits for two seconds.
+	forecastTimeout = 1800 * time.Millisecond
+	// An API server cuts each warning to 256 characters if all of them have more than 4,096.
+	maxForecastWarnings, forecastWarningBytes = 4, 900
+	// maxCountedNodes limits the Nodes that are read for a DaemonSet.
+	maxCountedNodes = 100
+	// helmReleaseAnnotation marks the objects of Helm, which creates pools and networks after the workloads.
+	helmReleaseAnnotation = "meta.helm.sh/release-name"
+)
+
+// forecasts lists what is done to the requests at [PathForecast].
+func (h *Handler) forecasts() routes {
+	return routes{
+		{requestFor("pods"), warningAbout[corev1.Pod](h)},
+		{requestFor("replicationcontrollers"), warningAbout[corev1.ReplicationController](h)},
+		{requestFor("deployments"), warningAbout[appsv1.Deployment](h)},
+		{requestFor("replicasets"), warningAbout[appsv1.ReplicaSet](h)},
+		{requestFor("statefulsets"), warningAbout[appsv1.StatefulSet](h)},
+		{requestFor("daemonsets"), warningAbout[appsv1.DaemonSet](h)},
+		{requestFor("jobs"), warningAbout[batchv1.Job](h)},
+		{requestFor("cronjobs"), warningAbout[batchv1.CronJob](h)},
+	}
+}
+
+// warningAbout admits every workload of a kind, with a warning for each of its first findings.
+func warningAbout[T any, P interface {
+	*T
+	metav1.Object
+}](h *Handler) decideFunc {
+	return judging(func(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
+		ctx, cancel := context.WithTimeout(ctx, forecastTimeout)
+		defer cancel()
+		return decodeAndValidate(ctx, q, func(ctx context.Context, is, was *T) (v verdict, err error) {
+			var former metav1.Object
+			if was != nil {
+				former = P(was)
+			}
+			found, err := h.judgeWorkload(ctx, q, P(is), former)
+			for _, f := range found {
+				isEarly := f.MayComeLater && P(is).GetAnnotations()[helmReleaseAnnotation] != ""
+				if !isEarly && len(v.warnings) < maxForecastWarnings {
+					v.warnings = append(v.warnings, bounded.Shorten(ForecastPrefix+f.Sentence(), forecastWarningBytes))
+				}
+			}
+			return v, cmp.Or(err, ctx.Err()) // A forecast that has ended too late has missed pools.
+		})
+	})
+}
+
+// judgeWorkload returns the findings for a pod or a workload. was is nil for a new one.
+func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionRequest, is, was metav1.Object) ([]forecast.Finding, error) {
+	source, _ := forecast.SourceOf(is)
+	w := source.Workload(metav1.GroupVersion{Group: q.Kind.Group, Version: q.Kind.Version}.String(), q.Kind.Kind, q.Namespace, is)
+	pod := w.Pods[0]
+	if _, err := selection.ParseAddressesAnnotation(pod.Annotations); is.GetDeletionTimestamp() != nil || err != nil && isPodOrStatefulSetRequest(q) && was == nil {
+		return nil, nil // [Handler.validateWorkload] refuses the annotation.
+	}
+	if stored, isPod := was.(*corev1.Pod); isPod && !cluster.AwaitsAddress(stored) {
+		if key := forecast.ChangedAnnotation(pod.Annotations, stored.Annotations); key != "" && !cluster.HasTerminalPhase(stored) {
+			return []forecast.Finding{forecast.AnnotatedLate(stored, key)}, nil
+		}
+		return nil, nil
+	}
+	if was == nil {
+		pod.UID = "" // The pod does not exist yet.
+	}
+	w.MayKeepOtherAddresses = w.Kind == "StatefulSet" && was != nil
+	if w.Kind == "DaemonSet" {
+		w.Replicas = h.countNodes(ctx, pod)
+	}
+	facts, err := h.readFacts(ctx, pod)
+	if err != nil {
+		return nil, err
+	}
+	found := facts.JudgeWorkload(ctx, w)
+	if slices.ContainsFunc(found, dependsOnPools) { // The cache may lack a pool that was applied a moment ago.
+		if facts.Pools, err = h.reader.poolsByName(ctx); err != nil {
+			return nil, err
+		}
+		found = facts.JudgeWorkload(ctx, w)
+	}
+	return append(h.judgeWaitingPods(ctx, w, is, was), found...), nil
+}
+
+// countNodes returns the number of a DaemonSet's pods. In a large cluster, it returns 1 for any number.
+func (h *Handler) countNodes(ctx context.Context, pod *corev1.Pod) (count int64) {
+	if h.config.Kube == nil {
+		return 1
+	}
+	nodes, err := h.config.Kube.Nodes().List(ctx, metav1.ListOptions{Limit: maxCountedNodes, LabelSelector: labels.Set(pod.Spec.NodeSelector).String()})
+	if err != nil || nodes.Continue != "" {
+		return 1
+	}
+	for i := range nodes.Items {
+		if ctx.Err() == nil && forecast.MayRunOn(pod, &nodes.Items[i]) {
+			count++
+		}
+	}
+	return count
+}
+
+func dependsOnPools(f forecast.Finding) bool {
+	return f.Reason != forecast.InvalidAnnotation && f.Reason != forecast.NoEffect && f.Reason != forecast.UnknownKey
+}
+
+// readFacts returns the facts for a pod. Reservations and the networks of Services are read only if a rule asks for them.
+func (h *Handler) readFacts(ctx context.Context, pod *corev1.Pod) (*forecast.Facts, error) {
+	facts, err := h.config.Facts.WithPools(ctx)
+	if err != nil {
+		return nil, err
+	}
+	reservations := sync.OnceValue(func() []v2beta1.SpiderReservedIP {
+		if list, err := h.config.CRDs.ReservedIPs().List(ctx, metav1.ListOptions{}); err == nil {
+			return list.Items
+		}
+		return nil
+	})
+	facts.Reservation = func(addr netip.Addr) (string, bool) {
+		for _, r := range reservations() {
+			if addrs, _ := r.Spec.Addresses(); addrs != nil && addrs.Contains(addr) && r.DeletionTimestamp == nil {
+				return r.Name, true
+			}
+		}
+		return "", false
+	}
+	facts.ServiceCIDRs = sync.OnceValue(func() (cidrs []netip.Prefix) {
+		if list, err := h.config.CRDs.Coordinators().List(ctx, metav1.ListOptions{}); err == nil {
+			for i := range list.Items {
+				cidrs = append(cidrs, forecast.ServiceCIDRsOf(&list.Items[i])...)
+			}
+		}
+		return cidrs
+	})
+	return &facts, h.config.Facts.Complete(ctx, &facts, selection.DecodePod(pod, facts.Keeping))
+}
+
+// judgeWaitingPods finds the pods that an update of a StatefulSet's annotations leaves waiting. With the policy Parallel,
+// a rolling update replaces them.
+func (h *Handler) judgeWaitingPods(ctx context.Context, w *forecast.Workload, is, was metav1.Object) (found []forecast.Finding) {
+	set, isSet := is.(*appsv1.StatefulSet)
+	former, isUpdate := was.(*appsv1.StatefulSet)
+	if !isSet || !isUpdate || h.config.Kube == nil || forecast.ChangedAnnotation(set.Spec.Template.Annotations, former.Spec.Template.Annotations) == "" {
+		return nil
+	}
+	if set.Spec.PodManagementPolicy == appsv1.ParallelPodManagement && set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType {
+		return nil
+	}
+	w.Revision = "" // The status is that of the former template.
+	pending := metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(set.Spec.Selector), FieldSelector: "status.phase=Pending", ResourceVersion: "0"}
+	_, _ = bounded.List(ctx, h.config.Kube.Pods(w.Namespace).List, pending, func(pod *corev1.Pod) bool { // A warning whose read fails is left out.
+		if f, isOutdated := w.JudgeWaitingPod(pod); isOutdated && metav1.IsControlledBy(pod, former) {
+			found = append(found, f)
+		}
+		return len(found) == 0
+	})
+	return found
+}
+
+// warnAboutNetworkDeletion names the pods that use a network which is deleted. Only the networks of the administrator's
+// namespaces are looked for in all namespaces, so that a tenant learns nothing about the pods of others.
+func (h *Handler) warnAboutNetworkDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
+	stored, err := decode[struct{ Metadata metav1.ObjectMeta }](q.OldObject.Raw)
+	if err != nil || h.config.Facts == nil {
+		return v, err
+	}
+	deleted := v2beta1.SpiderMultusConfig{ObjectMeta: stored.Metadata}
+	network, settings, namespace := q.Namespace+"/"+deleted.Name, &h.config.Facts.facts.Settings, q.Namespace
+	if q.Resource.Resource == "spidermultusconfigs" {
+		network = q.Namespace + "/" + deleted.DefinitionName()
+	}
+	if namespace == settings.InstallNamespace || slices.Contains(strings.Split(settings.SharedNamespaces, ","), namespace) {
+		namespace = metav1.NamespaceAll
+	}
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	var users []string
+	pods := h.config.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("pods")).Namespace(namespace)
+	running := metav1.ListOptions{FieldSelector: "status.phase!=Succeeded,status.phase!=Failed", ResourceVersion: "0"}
+	_, _ = bounded.List(ctx, pods.List, running, func(stored *metav1.PartialObjectMetadata) bool { // The pods so far are worth a warning.
+		named := selection.NamedNetworks(&corev1.Pod{ObjectMeta: stored.ObjectMeta}, settings.ClusterNetwork)
+		if stored.DeletionTimestamp == nil && slices.Contains(slices.Collect(maps.Values(named)), network) {
+			users = append(users, stored.Namespace+"/"+stored.Name)
+		}
+		return ctx.Err() == nil
+	})
+	if len(users) > 0 {
+		v.warnings = []string{fmt.Sprintf("network %s is named by pod %s: such a pod keeps running, and cannot start again without it",
+			network, holder.JoinFirstNames(users, maxNamesPerMessage))}
+	}
+	return v, nil
+}

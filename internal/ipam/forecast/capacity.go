@@ -1,0 +1,153 @@
+package forecast
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// JudgeWorkload returns what is wrong with the pods of a workload, with their number, and with its updates. Once ctx has
+// ended, it judges no further pod.
+func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
+	found, first := f.judgePod(w.Pods[0])
+	last := first
+	for n, pod := range slices.Concat(w.Pods[1:], w.MiddlePodsWithStaticAddresses()) {
+		if ctx.Err() != nil {
+			return found
+		}
+		more, served := f.judgePod(pod)
+		if found.add(more...); n == 0 {
+			last = served
+		}
+	}
+	for _, i := range first {
+		for _, version := range []int64{4, 6} {
+			isForAll := func(s selection.StaticAddress) bool {
+				return slices.ContainsFunc(last, func(other *Interface) bool { return slices.Contains(other.Selected.Chosen, s) })
+			}
+			switch n := slices.IndexFunc(i.Selected.Chosen, func(s selection.StaticAddress) bool { return selection.IPVersionOf(s.Addr) == version }); {
+			case n < 0:
+				found.add(w.judgePools(i, i.Selected.Of(version))...)
+			case isForAll(i.Selected.Chosen[n]):
+				found.add(w.judgeStaticAddress(i, i.Selected.Chosen[n].Addr)...)
+			}
+		}
+	}
+	return found
+}
+
+// judgeStaticAddress judges an address that all pods of the workload ask for.
+func (w *Workload) judgeStaticAddress(i *Interface, addr netip.Addr) []Finding {
+	switch {
+	case w.Replicas > 1:
+		f := w.SameAddress(w.Replicas, addr)
+		f.Interface = i.Input.Interface
+		return []Finding{f}
+	case w.Surges:
+		return []Finding{w.updateHangs(i, "its pods ask for "+addr.String(), "")}
+	}
+	return nil
+}
+
+// SameAddress is the finding for several pods of a workload that ask for one address.
+func (w *Workload) SameAddress(pods int64, addr netip.Addr) Finding {
+	f := Finding{Reason: TooFewAddresses, Cause: fmt.Sprintf("all %d pods of %s ask for %s, and only one can have it", pods, w, addr), Cure: "name a pool instead"}
+	if w.Kind == "StatefulSet" {
+		f.Cure += ", or an address for each pod in the annotation " + selection.AddressesAnnotation
+	}
+	return f
+}
+
+// judgePools compares the number of pods with the size of their pools of one IP version. The pods of a Job take turns, and
+// those of a StatefulSet that exists may keep addresses of other pools.
+func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Finding {
+	if len(pools) == 0 || strings.HasSuffix(w.Kind, "Job") || w.MayKeepOtherAddresses {
+		return nil
+	}
+	var size int64
+	var names []string
+	for _, pool := range pools {
+		addrs, err := pool.Spec.Addresses()
+		if err != nil || pool.Spec.PerNode != nil || application.IsAutomatic(pool) {
+			return nil
+		}
+		if size, names = size+min(v2beta1.Count(addrs), w.Replicas+1), append(names, pool.Name); size > w.Replicas {
+			return nil
+		}
+	}
+	has := fmt.Sprintf("there are only %d addresses for %s, in pool %s", size, i.Input.Interface, strings.Join(names, ", "))
+	if size == 1 {
+		has = fmt.Sprintf("there is only one address for %s, in pool %s", i.Input.Interface, strings.Join(names, ", "))
+	}
+	switch {
+	case size < w.Replicas:
+		return []Finding{{
+			Reason: TooFewAddresses, Interface: i.Input.Interface, MayComeLater: true,
+			Cause: fmt.Sprintf("%s needs %d, and %s", w, w.Replicas, has), Cure: "add addresses to spec.ips, or name another pool",
+		}}
+	case w.Surges:
+		return []Finding{w.updateHangs(i, has, ", or add an address to the pool")}
+	}
+	return nil
+}
+
+func (w *Workload) updateHangs(i *Interface, because, otherCure string) Finding {
+	f := rollingUpdate(w.Kind, w.Name)
+	f.Interface, f.Cause, f.Cure = i.Input.Interface, "no update can finish, because "+because+", and "+f.Cause, f.Cure+otherCure
+	return f
+}
+
+func rollingUpdate(kind, name string) Finding {
+	cure := "set its spec.strategy.type to Recreate, or maxSurge to 0"
+	if kind == "DaemonSet" {
+		cure = "set its maxSurge to 0, and maxUnavailable to 1"
+	}
+	return Finding{Reason: UpdateHangs, Cause: fmt.Sprintf("a rolling update of %s %s ends the old pod only when the new one runs", kind, name), Cure: cure}
+}
+
+// JudgeHolder finds a rolling update that waits for itself. holder is the namespace/name of the pod that has the static
+// address that a new pod asks for. It is of the same Deployment if its name differs only in template hash and suffix.
+func JudgeHolder(pod *selection.Pod, holder string) (f Finding, isOwnPredecessor bool) {
+	own := pod.Object.Namespace + "/"
+	suffix, ok := strings.CutPrefix(holder, own+pod.OwnerName+"-")
+	hasSameTemplate := pod.Object.GenerateName != "" && strings.HasPrefix(holder, own+pod.Object.GenerateName)
+	return rollingUpdate(pod.OwnerKind, pod.OwnerName), pod.OwnerKind == "Deployment" && ok && strings.Count(suffix, "-") == 1 && !hasSameTemplate
+}
+
+// HintForFullPools returns a clause about rolling updates for a Deployment's pod whose pools are exhausted, or "".
+func HintForFullPools(pod *selection.Pod) string {
+	if pod.OwnerKind != "Deployment" {
+		return ""
+	}
+	return fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
+}
+
+// JudgeWaitingPod finds a pod of the workload that waits with other annotations than the template has by now. A Deployment
+// replaces such a pod itself.
+func (w *Workload) JudgeWaitingPod(pod *corev1.Pod) (f Finding, isOutdated bool) {
+	template := w.Pods[0].Annotations
+	key := ChangedAnnotation(pod.Annotations, template)
+	isCurrent := w.Revision != "" && pod.Labels[appsv1.ControllerRevisionHashLabelKey] == w.Revision // A webhook has changed the pod.
+	ordinal, _ := identity.Ordinal(pod)
+	keepsRevision := w.Kind == "StatefulSet" && int64(ordinal)-w.FirstOrdinal < w.Partition
+	isReplaceable := slices.Contains([]string{"StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"}, w.Kind)
+	if key == "" || isCurrent || keepsRevision || !isReplaceable || namesGroup(template) || !cluster.AwaitsAddress(pod) || pod.DeletionTimestamp != nil {
+		return f, false
+	}
+	return Finding{
+		Reason: OutdatedPod, Pod: pod.Name,
+		Cause: fmt.Sprintf("pod %s is older than the template of %s %s, and waits with the former annotation %s", pod.Name, w.Kind, w.Name, key),
+		Cure:  fmt.Sprintf("Delete the pod, and the next one has the template's: kubectl delete pod %s -n %s", pod.Name, pod.Namespace),
+	}, true
+}

@@ -1,0 +1,202 @@
+package forecast
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+)
+
+// Annotations returns the keys of the annotations by which a pod asks for networks, addresses and routes.
+func Annotations() []string {
+	return []string{
+		selection.PoolAnnotation, selection.PoolListAnnotation, application.SubnetAnnotation, application.SubnetListAnnotation, selection.AddressesAnnotation,
+		"v1.multus-cni.io/default-network", nadv1.NetworkAttachmentAnnot, selection.RoutesAnnotation, DefaultRouteAnnotation,
+	}
+}
+
+// JudgePod returns what is wrong with a new pod on any node, and however many addresses are free. What is unknown causes
+// no finding.
+func (f *Facts) JudgePod(pod *corev1.Pod) []Finding {
+	found, _ := f.judgePod(pod)
+	return found
+}
+
+// judgePod also returns the interfaces that are known to get addresses from Holdfast.
+func (f *Facts) judgePod(stored *corev1.Pod) (found findings, served []*Interface) {
+	pod := selection.DecodePod(stored, f.Keeping)
+	if stored.Spec.HostNetwork {
+		if i := slices.IndexFunc(Annotations(), func(key string) bool { return stored.Annotations[key] != "" }); i >= 0 {
+			found.add(Finding{Reason: NoEffect, Cause: "annotation " + Annotations()[i] + " has no effect on a pod with hostNetwork", Cure: "remove one of the two"})
+		}
+		return found, nil
+	}
+	names, errNetworks := f.Interfaces(pod)
+	for _, err := range append(pod.AnnotationErrors(), errNetworks) {
+		if err != nil {
+			found.add(FindingOf(InvalidAnnotation, err))
+		}
+	}
+	if len(found) > 0 || len(names) > bounded.PlacedInterfaces || f.awaitsGroup(stored) {
+		return found, nil
+	}
+	all := make([]*Interface, len(names))
+	for n, name := range names {
+		i := f.Foresee(pod, name, nil)
+		switch all[n] = i; {
+		case !i.isCertain():
+		case i.Err != nil:
+			refusal := FindingOf(NoAddress, i.Err)
+			refusal.Pod, refusal.Interface = stored.Name, name
+			_, errOfPod := i.Input.Choices()
+			refusal.MayComeLater = refusal.MayComeLater || !i.IsFinal && (errOfPod == nil || hasPlainList(stored))
+			found.add(refusal)
+		default:
+			served = append(served, i)
+		}
+	}
+	for _, text := range selection.UnknownKeyWarnings(stored.Annotations) {
+		found.add(Finding{Reason: UnknownKey, Cause: text})
+	}
+	found.add(judgeOtherIPAMs(pod, all)...)
+	found.add(judgeAnnotatedRoutes(all)...)
+	found.add(JudgeLinks(pod, linksOf(all), f.ServiceCIDRs)...)
+	return found, served
+}
+
+// hasPlainList reports whether the pools decide which interface gets a pod's static addresses.
+func hasPlainList(pod *corev1.Pod) bool {
+	static, _ := selection.StaticAddressesByInterface(pod.Annotations)
+	return len(static[selection.AnyInterface]) > 0
+}
+
+// awaitsGroup reports whether the webhook is going to add the networks of a group to a pod template.
+func (f *Facts) awaitsGroup(pod *corev1.Pod) bool {
+	return pod.UID == "" && (namesGroup(pod.Annotations) || f.Namespace != nil && namesGroup(f.Namespace.Annotations))
+}
+
+func namesGroup(annotations map[string]string) bool {
+	return annotations["cni.spidernet.io/rdma-resource-inject"]+annotations["cni.spidernet.io/network-resource-inject"] != ""
+}
+
+// isCertain reports whether the agent will be asked for the interface, and will answer as the forecast says. That is open
+// while an automatic pool may still come or grow, and if an unknown network may have another IPAM or name other pools.
+func (i *Interface) isCertain() bool {
+	in := &i.Input
+	subnets, _ := in.Decoded.Subnets(in.Interface)
+	_, hasOwner := application.OfPod(in.Pod)
+	switch {
+	case i.Network.HasOtherIPAM():
+		return false
+	case i.IsFinal:
+		return true
+	case len(subnets) > 0:
+		return in.NoAutomaticPools || !hasOwner
+	case i.Network.IPAM == OwnIPAM || len(in.Profile) > 0:
+		return true
+	case errors.Is(i.Err, selection.ErrNoPoolNamed) || i.Selected.Default && len(i.Selected.Chosen) == 0:
+		return false
+	}
+	isRouted := in.RoutedNetwork != "" && i.Network.Name == ""
+	interfaces, _ := in.Decoded.Interfaces()
+	return isRouted || len(interfaces) == 1 || i.isAnnotated()
+}
+
+// isAnnotated reports whether the pod names pools, a subnet or an address for this very interface.
+func (i *Interface) isAnnotated() bool {
+	static, _ := selection.StaticAddressesByInterface(i.Input.Pod.Annotations)
+	return len(static[i.Input.Interface]) > 0 || slices.Contains(i.Input.Decoded.InterfacesWithAnnotatedPools(), i.Input.Interface)
+}
+
+// judgeOtherIPAMs finds the pools and addresses that a pod names for networks of another IPAM.
+func judgeOtherIPAMs(pod *selection.Pod, all []*Interface) (found []Finding) {
+	hasOwn := slices.ContainsFunc(all, func(i *Interface) bool { return !i.Network.HasOtherIPAM() })
+	namesAny := pod.Object.Annotations[selection.PoolAnnotation]+pod.Object.Annotations[selection.AddressesAnnotation] != ""
+	for _, i := range all {
+		if isMeant := namesAny && !hasOwn || i.isAnnotated(); isMeant && i.Network.HasOtherIPAM() && i.Network.Name != "" {
+			found = append(found, Finding{
+				Reason: NoEffect, Interface: i.Input.Interface,
+				Cause: fmt.Sprintf("the pools and addresses that the pod names have no effect on %s, because the IPAM of network %s is %.40q", i.Input.Interface, i.Network.Name, i.Network.IPAM),
+				Cure:  fmt.Sprintf(`write "type": %q in its "ipam", or name another network`, OwnIPAM),
+			})
+		}
+	}
+	return found
+}
+
+// judgeAnnotatedRoutes finds the routes of the pod's annotation whose gateway is in the subnet of none of its pools.
+func judgeAnnotatedRoutes(all []*Interface) []Finding {
+	var routes []selection.Route
+	var subnets []netip.Prefix
+	for _, i := range all {
+		if i.Network.HasOtherIPAM() {
+			continue
+		}
+		isOfNodes := i.Network.Name == "" && len(all) > 1 // The routes are meant for the networks that the pod names.
+		if !isOfNodes && (i.Err != nil || !i.isCertain()) {
+			return nil
+		}
+		for _, pool := range i.pools() {
+			subnet, _ := pool.Spec.Prefix() // A selected pool has one.
+			routes, subnets = i.Selected.Routes, append(subnets, subnet)
+		}
+	}
+	return JudgeGateways(routes, subnets)
+}
+
+// JudgeGateways finds those routes of a pod's annotation whose gateway is in none of the pod's subnets.
+func JudgeGateways(routes []selection.Route, subnets []netip.Prefix) []Finding {
+	var dropped []string
+	for _, r := range routes {
+		if !slices.ContainsFunc(subnets, func(subnet netip.Prefix) bool { return subnet.Masked().Contains(r.Gateway) }) {
+			dropped = append(dropped, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
+		}
+	}
+	if len(dropped) == 0 {
+		return nil
+	}
+	return []Finding{{
+		Reason: RouteDropped, Cure: "Correct gw, or remove the route",
+		Cause: fmt.Sprintf("dropped from annotation %s: %s: no interface of the pod has an address in the gateway's subnet", selection.RoutesAnnotation, strings.Join(dropped, ", ")),
+	}}
+}
+
+func (i *Interface) pools() []*v2beta1.SpiderIPPool {
+	return slices.Concat(i.Selected.IPv4, i.Selected.IPv6)
+}
+
+// ChangedAnnotation returns the first of [Annotations] that differs, or an empty string.
+func ChangedAnnotation(is, was map[string]string) string {
+	for _, key := range Annotations() {
+		if is[key] != was[key] {
+			return key
+		}
+	}
+	return ""
+}
+
+// AnnotatedLate is the finding for a pod whose annotation has changed since it got its network.
+func AnnotatedLate(pod *corev1.Pod, key string) Finding {
+	cure := "delete the pod, and create it again with the annotation"
+	if len(pod.OwnerReferences) > 0 {
+		cure = "write it into the template of its workload, and have the pod replaced"
+	}
+	return Finding{Reason: NoEffect, Pod: pod.Name, Cause: fmt.Sprintf("pod %s runs already, and annotation %s has an effect only when a pod starts", pod.Name, key), Cure: cure}
+}
+
+// JudgeRunningInterface finds a secondary interface that a running pod names, and that is not in its network status.
+func JudgeRunningInterface(pod *corev1.Pod, ifname string) (f Finding, isMissing bool) {
+	isNamed := ifname != cluster.FirstInterface && selection.NamedNetworks(pod, "")[ifname] != ""
+	has := slices.ContainsFunc(cluster.NetworkStatus(pod), func(s cluster.InterfaceStatus) bool { return s.Interface == ifname })
+	return AnnotatedLate(pod, nadv1.NetworkAttachmentAnnot), isNamed && !has && pod.Status.PodIP != "" && !cluster.HasTerminalPhase(pod)
+}
