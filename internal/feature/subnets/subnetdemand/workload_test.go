@@ -111,12 +111,12 @@ func TestPodsInTheHostsNetworkAndFinishedJobsNeedNoPool(t *testing.T) {
 
 func TestPoolHasAValidNameAndLabelsWhateverTheNamesAre(t *testing.T) {
 	free := func(string) bool { return false }
-	if got := PoolName(decode(t, "Deployment", "web", "spec: {}"), application.Use{"lan", "eth0", 4}, free); got != "auto4-web-eth0-9a2b3" {
+	if got := PoolName(decode(t, "Deployment", "web", "spec: {}"), application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4}, free); got != "auto4-web-eth0-9a2b3" {
 		t.Errorf("the name is %s, and not Spiderpool's", got)
 	}
 	ids := map[application.ID]bool{}
 	for _, name := range []string{"web", strings.Repeat("a", 63), strings.Repeat("a", 64), strings.Repeat("a", 65), strings.Repeat("a.", 126) + "a", "a" + strings.Repeat("a.", 125) + "a"} {
-		w, use := decode(t, "Deployment", name, "spec: {}"), application.Use{"lan", "My_net.1", 6}
+		w, use := decode(t, "Deployment", name, "spec: {}"), application.Use{Subnet: "lan", Interface: "My_net.1", IPVersion: 6}
 		pool, first := NewPool(w, use), PoolName(w, use, free)
 		second := PoolName(w, use, func(name string) bool { return name == first })
 		if errs := slices.Concat(validation.IsDNS1123Subdomain(first), validation.IsDNS1123Subdomain(second)); len(errs) > 0 || first == second {
@@ -126,7 +126,7 @@ func TestPoolHasAValidNameAndLabelsWhateverTheNamesAre(t *testing.T) {
 			t.Errorf("the pool of %s has invalid labels: %v", name, errs)
 		}
 		pool.Spec.Subnet = "fd00::/64"
-		if key := application.KeyOfPool(pool); key != (application.PoolKey{w.ID(), use}) || ids[key.Application] {
+		if key := application.KeyOfPool(pool); key != (application.PoolKey{Application: w.ID(), Use: use}) || ids[key.Application] {
 			t.Errorf("the pool of %s has the key %v", name, key)
 		}
 		ids[w.ID()] = true
@@ -163,7 +163,7 @@ func TestListOfSubnetsOverridesTheSingleOneAndOnlyFirstNamesCount(t *testing.T) 
 		application.SubnetAnnotation: `{"ipv4": ["other"]}`, application.SizeAnnotation: "+2", application.ReclaimAnnotation: "false",
 		application.SubnetListAnnotation: `[{"interface": "eth0", "ipv4": ["a", "ignored"], "ipv6": ["a6"]}, {"interface": "net1", "ipv6": ["b6"]}]`,
 	})
-	want := []application.Use{{"a", "eth0", 4}, {"a6", "eth0", 6}, {"b6", "net1", 6}}
+	want := []application.Use{{Subnet: "a", Interface: "eth0", IPVersion: 4}, {Subnet: "a6", Interface: "eth0", IPVersion: 6}, {Subnet: "b6", Interface: "net1", IPVersion: 6}}
 	if err != nil || !slices.Equal(r.Uses, want) || r.Size.String() != "+2" || r.Reclaim {
 		t.Errorf("the request is %+v (%v), want %v, +2 and no reclaim", r, err, want)
 	}

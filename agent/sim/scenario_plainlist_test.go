@@ -1,4 +1,4 @@
-package node
+package sim
 
 import (
 	"net/netip"
