@@ -48,7 +48,6 @@ check_imports() {
 
 # The folders of internal/, lowest first. Each may import only those before it. The top-level agent ranks with its layer.
 LAYERS=(base kube ipam network diagnose agent controller feature install manager testing)
-UPWARD=tools/upward-imports.txt
 
 upward_imports() {
   go list -f '{{range .Imports}}{{$.ImportPath}} {{.}}{{println}}{{end}}' ./internal/... ./agent/{journal,internal/{node,endpoints,history,routing}} |
@@ -59,14 +58,11 @@ upward_imports() {
 }
 
 check_layers() {
-  local entry found
+  local entry
   for entry in internal/*; do
     [[ " ${LAYERS[*]} " == *" ${entry#*/} "* && -f $entry/doc.go ]] || echo "$entry is no layer with a doc.go: move it into one"
   done
-  found=$(upward_imports) || return
-  diff <(grep -v '^#' "$UPWARD") <(grep . <<<"$found") |
-    sed -nE "s#^> (.*) (.*)#\1 imports \2, which is in a higher layer#p; s#^< (.*)#remove the line \"\1\" from $UPWARD#p"
-  return 0
+  upward_imports | sed -E 's/(.*) (.*)/\1 imports \2, which is in a higher layer: let it join through a list/'
 }
 
 # The release builds the kubectl plugin for macOS, which takes minutes. This check compiles it for this system, but
