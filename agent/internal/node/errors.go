@@ -21,11 +21,11 @@ import (
 
 // explainAssignmentFailure turns the error of a failed address assignment into an error that tells the user
 // what to do.
-func (a *Agent) explainAssignmentFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
+func (a *Agent) explainAssignmentFailure(ctx context.Context, err error, pod *selection.Pod, ifname string, selected selection.SelectedPools) error {
 	if errors.Is(err, lease.ErrInvalid) {
 		return agent.InvalidConfigError(err)
 	}
-	return a.explainTakenAddress(ctx, a.explainPoolExhaustion(err, pod, selected), pod, selected)
+	return a.explainTakenAddress(ctx, a.explainPoolExhaustion(err, pod, selected), pod, ifname, selected)
 }
 
 // explainPoolExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
@@ -67,10 +67,13 @@ const addressHolderLookupTimeout = 2 * time.Second
 // explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
 // IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
 // pool's status. Other errors are returned unchanged.
-func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
+func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, ifname string, selected selection.SelectedPools) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
 		return err
+	}
+	if own := taken.Entry.Owner; own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lease.Assigned {
+		return fmt.Errorf("%w; %w", err, new(forecast.SameAddressTwice(pod.Object.Name, own.Interface, ifname, taken.Addr)))
 	}
 	text := "; choose another address, or wait until it is free"
 	if agent.IsOnlyLeased(taken) {

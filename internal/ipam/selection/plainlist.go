@@ -49,6 +49,14 @@ func reachOf(pools []*v2beta1.SpiderIPPool, listed *netipx.IPSet) (r poolReach) 
 	return r
 }
 
+// ShareOfPlainList returns the addresses that the interface takes from the pod's plain list, for all ordinals.
+func (in *Input) ShareOfPlainList() (share []netip.Addr) {
+	if in = in.withDecodedPod(); len(in.Decoded.staticAddresses.value[AnyInterface]) > 0 {
+		share, _ = in.shareOfPlainList("", in.Decoded.staticAddresses.value[AnyInterface]) // [Select] reports the error.
+	}
+	return share
+}
+
 // shareOfPlainList returns those addresses of a plain list that are for this interface. One that its pools lack counts
 // too if it is in their subnet and no other network may have it, so that a mistake moves no address to another ordinal.
 func (in *Input) shareOfPlainList(source string, list []netip.Addr) (share []netip.Addr, err error) {
