@@ -77,7 +77,8 @@ func render(file string) ([]byte, error) {
 		return "\n" + strings.Repeat(" ", n) + strings.ReplaceAll(text, "\n", "\n"+strings.Repeat(" ", n))
 	}
 	t.Funcs(template.FuncMap{
-		"nindent": indent,
+		"nindent":    indent,
+		"trimSuffix": func(suffix, text string) string { return strings.TrimSuffix(text, suffix) },
 		"include": func(name string, data any) (string, error) {
 			switch name { // of another file
 			case "holdfast.labels", "holdfast.controller", "holdfast.controllerSelector":
