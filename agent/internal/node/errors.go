@@ -72,7 +72,8 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if !ok {
 		return err
 	}
-	if own := taken.Entry.Owner; own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lease.Assigned {
+	isStatic := slices.ContainsFunc(selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
+	if own := taken.Entry.Owner; isStatic && own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lease.Assigned {
 		return fmt.Errorf("%w; %w", err, new(forecast.SameAddressTwice(pod.Object.Name, own.Interface, ifname, taken.Addr)))
 	}
 	text := "; choose another address, or wait until it is free"
