@@ -31,7 +31,7 @@ func podInterfaceOf(at cni.Attachment) podInterface {
 	return podInterface{at.Pod.Namespace, at.Pod.Name, at.Interface}
 }
 
-// defaultRouteNote records what the plugins have done about the routes of a secondary interface.
+// defaultRouteNote records what the plugins have done about the routes of an interface.
 type defaultRouteNote struct {
 	forecast.Link
 	// withheldGateways lists the pools' gateways that got no default route only because the network has the
@@ -46,11 +46,12 @@ type defaultRouteNotes struct {
 	byInterface map[podInterface]defaultRouteNote
 }
 
-// put replaces the note of an interface. One for a first interface is stored only if it has withheld gateways.
+// put replaces the note of an interface. One for a first interface is stored only if its network has routes or withholds gateways.
 func (n *defaultRouteNotes) put(at podInterface, note defaultRouteNote) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if at.ifname == cluster.FirstInterface && len(note.withheldGateways) == 0 {
+	isListed := func(r forecast.Route) bool { return r.Pool == "" }
+	if at.ifname == cluster.FirstInterface && len(note.withheldGateways) == 0 && !slices.ContainsFunc(note.Routes, isListed) {
 		delete(n.byInterface, at)
 		return
 	}
@@ -72,13 +73,13 @@ func (n *defaultRouteNotes) markCoordinated(at podInterface) []netip.Addr {
 	return note.withheldGateways
 }
 
-// forgetPod removes the notes of a pod, and returns what they say about its secondary interfaces.
+// forgetPod removes the notes of a pod, and returns what they say about its interfaces.
 func (n *defaultRouteNotes) forgetPod(pod *corev1.Pod) (links []forecast.Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.byInterface, func(at podInterface, note defaultRouteNote) bool {
 		isOfPod := at.namespace == pod.Namespace && at.pod == pod.Name
-		if isOfPod && at.ifname != cluster.FirstInterface {
+		if isOfPod {
 			links = append(links, note.Link)
 		}
 		return isOfPod

@@ -39,6 +39,8 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
+  {{- end }}
+  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]

@@ -48,10 +48,12 @@ rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims/status]
     verbs: [update]
+  {{- if or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig }}
   # Before it warns about a second default route, an agent looks whether a later plugin of the network, such as sbr, has moved it.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [get]
+  {{- end }}
   # A launcher pod shows neither the bindings nor the names of its virtual machine's networks.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]

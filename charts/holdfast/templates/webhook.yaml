@@ -172,7 +172,9 @@ webhooks:
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
     rules:
       - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [spidermultusconfigs], operations: [DELETE], scope: "*"}
+      {{- if or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig }}
       - {apiGroups: [k8s.cni.cncf.io], apiVersions: [v1], resources: [network-attachment-definitions], operations: [DELETE], scope: "*"}
+      {{- end }}
     matchConditions:
       - name: no-controller
         expression: {{ quote $isPerson }}

@@ -58,6 +58,7 @@ func FuzzPod(f *testing.F) {
 			}
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: text}}}
 			in := selection.Input{Pod: pod, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}, Interface: "eth0", Pools: pools, EnableIPv4: true}
+			(&forecast.Facts{Settings: forecast.DefaultSettings(), Pools: pools}).JudgePod(pod)
 			(&affinity.Inputs{Facts: forecast.Facts{Pools: pools}}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
 			selection.UnknownKeyWarnings(pod.Annotations)
 			whole := fmt.Sprint(selection.Select(in))

@@ -212,6 +212,9 @@ func (r *FactsReader) readNetwork(ctx context.Context, namespace string, o metav
 	if apierrors.IsNotFound(err) { // Multus is not installed.
 		return nil, "", nil
 	}
+	if apierrors.IsForbidden(err) { // The chart may give no right to networks, which are unknown then.
+		return &forecast.Network{}, "", nil
+	}
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err
 	}

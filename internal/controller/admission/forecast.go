@@ -85,8 +85,10 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 	source, _ := forecast.SourceOf(is)
 	w := source.Workload(metav1.GroupVersion{Group: q.Kind.Group, Version: q.Kind.Version}.String(), q.Kind.Kind, q.Namespace, is)
 	pod := w.Pods[0]
-	if _, err := selection.ParseAddressesAnnotation(pod.Annotations); is.GetDeletionTimestamp() != nil || err != nil && isPodOrStatefulSetRequest(q) && was == nil {
-		return nil, nil // [Handler.validateWorkload] refuses the annotation.
+	_, err := selection.ParseAddressesAnnotation(pod.Annotations)
+	isRefused := err != nil && isPodOrStatefulSetRequest(q) && was == nil // [Handler.validateWorkload] says why.
+	if isRefused || is.GetDeletionTimestamp() != nil {
+		return nil, nil
 	}
 	if stored, isPod := was.(*corev1.Pod); isPod && !cluster.AwaitsAddress(stored) {
 		if key := forecast.ChangedAnnotation(pod.Annotations, stored.Annotations); key != "" && !cluster.HasTerminalPhase(stored) {
@@ -98,8 +100,8 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		pod.UID = "" // The pod does not exist yet.
 	}
 	w.MayKeepOtherAddresses = w.Kind == "StatefulSet" && was != nil
-	if w.Kind == "DaemonSet" {
-		w.Replicas = h.countNodes(ctx, pod)
+	if w.Nodes = h.certainNodes(ctx, w); w.Kind == "DaemonSet" && w.Nodes != nil {
+		w.Replicas = int64(len(w.Nodes))
 	}
 	facts, err := h.readFacts(ctx, pod)
 	if err != nil {
@@ -115,21 +117,35 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 	return append(h.judgeWaitingPods(ctx, w, is, was), found...), nil
 }
 
-// countNodes returns the number of a DaemonSet's pods. In a large cluster, it returns 1 for any number.
-func (h *Handler) countNodes(ctx context.Context, pod *corev1.Pod) (count int64) {
-	if h.config.Kube == nil {
-		return 1
+// certainNodes returns the nodes of a DaemonSet, or the node that a pod names. It returns nil if the scheduler chooses, and
+// if the nodes are too many or cannot be read.
+func (h *Handler) certainNodes(ctx context.Context, w *forecast.Workload) (certain []*corev1.Node) {
+	pod := w.Pods[0]
+	options := metav1.ListOptions{Limit: maxCountedNodes, LabelSelector: labels.Set(pod.Spec.NodeSelector).String()}
+	switch {
+	case h.config.Kube == nil:
+		return nil
+	case pod.Spec.NodeName != "":
+		SelectByObjectName(pod.Spec.NodeName)(&options)
+	case pod.Spec.NodeSelector[corev1.LabelHostname] != "":
+		options.Limit, options.ResourceVersion = 0, "0" // The API server answers from its cache.
+	case w.Kind != "DaemonSet":
+		return nil
 	}
-	nodes, err := h.config.Kube.Nodes().List(ctx, metav1.ListOptions{Limit: maxCountedNodes, LabelSelector: labels.Set(pod.Spec.NodeSelector).String()})
+	nodes, err := h.config.Kube.Nodes().List(ctx, options)
 	if err != nil || nodes.Continue != "" {
-		return 1
+		return nil
 	}
 	for i := range nodes.Items {
-		if ctx.Err() == nil && forecast.MayRunOn(pod, &nodes.Items[i]) {
-			count++
+		isNamed := w.Kind != "DaemonSet" // An added affinity may already exclude that node.
+		if ctx.Err() != nil {
+			return nil
+		}
+		if isNamed || forecast.MayRunOn(pod, &nodes.Items[i]) {
+			certain = append(certain, &nodes.Items[i])
 		}
 	}
-	return count
+	return certain
 }
 
 func dependsOnPools(f forecast.Finding) bool {

@@ -17,21 +17,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
+// enoughFindings ends the look at the further pods of a StatefulSet.
+const enoughFindings = 16
+
 // JudgeWorkload returns what is wrong with the pods of a workload, with their number, and with its updates. Once ctx has
 // ended, it judges no further pod.
 func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 	found, first := f.judgePod(w.Pods[0])
 	last := first
-	for n, pod := range slices.Concat(w.Pods[1:], w.MiddlePodsWithStaticAddresses()) {
-		if ctx.Err() != nil {
-			return found
+	for _, pod := range w.Pods[1:] {
+		var more findings
+		more, last = f.judgePod(pod)
+		found.add(more...)
+	}
+	for pod := range w.MiddlePodsWithStaticAddresses() {
+		if ctx.Err() != nil || len(found) >= enoughFindings {
+			break
 		}
-		more, served := f.judgePod(pod)
-		if found.add(more...); n == 0 {
-			last = served
-		}
+		found.add(f.JudgePod(pod)...)
 	}
 	for _, i := range first {
+		found.add(f.judgeNodes(ctx, w, i)...)
 		for _, version := range []int64{4, 6} {
 			isForAll := func(s selection.StaticAddress) bool {
 				return slices.ContainsFunc(last, func(other *Interface) bool { return slices.Contains(other.Selected.Chosen, s) })
@@ -45,6 +51,23 @@ func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 		}
 	}
 	return found
+}
+
+// judgeNodes finds the first node of the workload on which an interface gets no address. A node gets its part of a pool later.
+func (f *Facts) judgeNodes(ctx context.Context, w *Workload, i *Interface) []Finding {
+	hasParts := slices.ContainsFunc(i.pools(), func(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil })
+	if hasParts || !slices.ContainsFunc(i.pools(), LimitsNodes) {
+		return nil
+	}
+	for _, node := range w.Nodes {
+		if ctx.Err() != nil {
+			break
+		}
+		if there := f.Foresee(i.Input.Decoded, i.Input.Interface, node); there.Err != nil {
+			return []Finding{there.refusal()}
+		}
+	}
+	return nil
 }
 
 // judgeStaticAddress judges an address that all pods of the workload ask for.

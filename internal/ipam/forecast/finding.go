@@ -24,7 +24,7 @@ type Finding struct {
 	MayComeLater bool `json:"-"`
 }
 
-// Reason is the kind of a finding. Where a pod gets an event for it, it is that event's reason.
+// Reason is the kind of a finding.
 type Reason string
 
 // With these findings, a pod does not start.
@@ -36,12 +36,12 @@ const (
 	OutdatedPod       Reason = "OutdatedPod"
 )
 
-// With these findings, a pod starts otherwise than its author wants.
+// With these findings, a pod starts otherwise than its author wants, and gets an event of this reason.
 const (
-	NoEffect           Reason = "NoEffect"
-	UnknownKey         Reason = "UnknownKey"
-	RouteDropped       Reason = "RouteDropped"
-	SecondDefaultRoute Reason = "SecondDefaultRoute"
+	NoEffect           = Reason("NoEffect")
+	UnknownKey         = Reason("UnknownKey")
+	RouteDropped       = Reason("RouteDropped")
+	SecondDefaultRoute = Reason("SecondDefaultRoute")
 )
 
 // Error returns cause and cure.

@@ -56,11 +56,7 @@ func (f *Facts) judgePod(stored *corev1.Pod) (found findings, served []*Interfac
 		switch all[n] = i; {
 		case !i.isCertain():
 		case i.Err != nil:
-			refusal := FindingOf(NoAddress, i.Err)
-			refusal.Pod, refusal.Interface = stored.Name, name
-			_, errOfPod := i.Input.Choices()
-			refusal.MayComeLater = refusal.MayComeLater || !i.IsFinal && (errOfPod == nil || hasPlainList(stored))
-			found.add(refusal)
+			found.add(i.refusal())
 		default:
 			served = append(served, i)
 		}
@@ -73,6 +69,17 @@ func (f *Facts) judgePod(stored *corev1.Pod) (found findings, served []*Interfac
 	found.add(judgeStaticAddresses(pod, all)...)
 	found.add(JudgeLinks(pod, linksOf(all), f.ServiceCIDRs)...)
 	return found, served
+}
+
+// refusal returns the finding for the interface's error. Other pools can cure it, unless it lies in the pod's static addresses.
+func (i *Interface) refusal() Finding {
+	f := FindingOf(NoAddress, i.Err)
+	f.Pod, f.Interface = i.Input.Pod.Name, i.Input.Interface
+	if !i.IsFinal {
+		_, errOfPod := i.Input.Choices()
+		f.MayComeLater = errOfPod == nil || hasPlainList(i.Input.Pod)
+	}
+	return f
 }
 
 // hasPlainList reports whether the pools decide which interface gets a pod's static addresses.
@@ -98,6 +105,8 @@ func (i *Interface) isCertain() bool {
 	_, hasOwner := application.OfPod(in.Pod)
 	switch {
 	case i.Network.HasOtherIPAM():
+		return false
+	case i.Network.Missing && i.Network.Name == in.ClusterNetwork: // Multus also takes a file for the cluster's network.
 		return false
 	case i.IsFinal:
 		return true

@@ -3,6 +3,7 @@ package forecast
 import (
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -31,6 +32,8 @@ type Workload struct {
 	Revision  string
 	// MayKeepOtherAddresses is set if the pods may have kept addresses of other pools than they name.
 	MayKeepOtherAddresses bool
+	// Nodes lists the nodes that are certain to get one of the pods.
+	Nodes []*corev1.Node
 	// Pods represent all pods of the workload.
 	Pods []*corev1.Pod
 }
@@ -71,10 +74,10 @@ func (w *Workload) podWithOrdinal(template *corev1.Pod, ordinal int64) *corev1.P
 // MiddlePodsWithStaticAddresses returns the pods between the first and the last of a StatefulSet, as far as its
 // annotation lists addresses for them. Each is a bare pod that names only its own addresses, so that the work
 // stays linear in the length of the annotation. A pod that names a subnet keeps its owner, which decides its pool.
-func (w *Workload) MiddlePodsWithStaticAddresses() (pods []*corev1.Pod) {
+func (w *Workload) MiddlePodsWithStaticAddresses() iter.Seq[*corev1.Pod] {
 	byInterface, err := selection.StaticAddressesByInterface(w.Pods[0].Annotations)
 	if err != nil || w.Kind != "StatefulSet" {
-		return nil
+		byInterface = nil
 	}
 	byOrdinal := map[int64]map[string][]netip.Addr{}
 	for ifname, addrs := range byInterface {
@@ -91,14 +94,17 @@ func (w *Workload) MiddlePodsWithStaticAddresses() (pods []*corev1.Pod) {
 			byOrdinal[ordinal][ifname] = append(byOrdinal[ordinal][ifname], addr)
 		}
 	}
-	for _, ordinal := range slices.Sorted(maps.Keys(byOrdinal)) {
-		pod := w.podWithOrdinal(w.Pods[0], ordinal)
-		if application.SubnetAnnotationKey(pod.Annotations) == "" {
-			own, _ := json.Marshal(byOrdinal[ordinal]) // Addresses always encode.
-			pod.OwnerReferences, pod.Annotations = nil, maps.Clone(pod.Annotations)
-			pod.Annotations[selection.AddressesAnnotation] = string(own)
+	return func(yield func(*corev1.Pod) bool) { // Each pod has a copy of the annotations, so only one exists at a time.
+		for _, ordinal := range slices.Sorted(maps.Keys(byOrdinal)) {
+			pod := w.podWithOrdinal(w.Pods[0], ordinal)
+			if application.SubnetAnnotationKey(pod.Annotations) == "" {
+				own, _ := json.Marshal(byOrdinal[ordinal]) // Addresses always encode.
+				pod.OwnerReferences, pod.Annotations = nil, maps.Clone(pod.Annotations)
+				pod.Annotations[selection.AddressesAnnotation] = string(own)
+			}
+			if !yield(pod) {
+				return
+			}
 		}
-		pods = append(pods, pod)
 	}
-	return pods
 }

@@ -169,6 +169,7 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		routed(poolDocument("cluster", 1, 2, 200, "default: true, gateway: 10.158.1.1"), "true"), routed(poolDocument("lan", 2, 2, 9, ""), "false"),
 		poolDocument("one", 3, 2, 2, ""), poolDocument("gateway", 4, 2, 9, "gateway: 10.158.4.1"), poolDocument("bound", 5, 2, 9, "multusName: [mn]"),
 		spiderDocument("SpiderReservedIP", "name: kept", "ips: [10.158.2.9]"), spiderDocument("SpiderCoordinator", "name: default", "podCIDRType: none"),
+		poolDocument("local", 6, 2, 9, "nodeName: [applies-a]"), definitionDocument("local", `, "default_ipv4_ippool": ["local"]`, ""),
 		definitionDocument("lan", lan, ""), definitionDocument("bare", "", ""), definitionDocument("one", `, "default_ipv4_ippool": ["one"]`, ""),
 		definitionDocument("mn", `, "default_ipv4_ippool": ["bound"]`, ""), definitionDocument("gateway", `, "default_ipv4_ippool": ["gateway"]`, ""),
 		definitionDocument("quickstart", lan+defaultRoute, ""), definitionDocument("sbr", lan+defaultRoute, `, {"type": "sbr"}`),
@@ -207,6 +208,9 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		{"a closed network", pod(inNetworks("default/secret")), "is for pods of namespace default only"},
 		{"a closed network that is missing", pod(inNetworks("default/absent")), "is for pods of namespace default only"},
 		{"a missing pool", pod(namesPool("lna")), `"lna", which does not exist`},
+		{"a node outside the pool", strings.Replace(pod(inNetworks("local")), "restartPolicy", "nodeName: applies-b, restartPolicy", 1), "pool local is not for node applies-b"},
+		{"a DaemonSet beyond its pool", kindDocument("DaemonSet", inNetworks("local")), "limit its DaemonSet to the pool's nodes"},
+		{"a pod that the scheduler places", pod(inNetworks("local")), ""},
 		{"a static address under eth0", pod(inNetworks("lan"), asksFor("10.158.2.2")), "net1 is probably meant"},
 		{"an unknown interface", pod(inNetworks("lan"), `holdfast.dev/addresses: '{"net2": ["10.158.2.2"]}'`), `it names interface "net2", and the pod gets eth0, net1`},
 		{"a reserved address", pod(inNetworks("lan"), "holdfast.dev/addresses: 10.158.2.9"), "SpiderReservedIP"},
@@ -348,6 +352,9 @@ func TestUpdateThatWaitsForItsOwnAddressHasOneAdviceEverywhere(t *testing.T) {
 	c.viewer()
 	c.says("why app-b-1", 1, advice, "event is 4m", "you may not read SpiderIPPools")
 	c.says("why deploy/app", 1, advice)
+	if code, out, errOut := c.pipe(strings.Replace(web, "name: app", "name: new", 1), "why", "-f", "-"); code != 0 || !strings.Contains(out, "no update can finish") {
+		t.Errorf("why -f: exit code %d: %s%s", code, out, errOut)
+	}
 	c.says("why app-a-1", 0, "surges/app-a-1 has 10.158.11.2 on eth0, of pool surges")
 }
 

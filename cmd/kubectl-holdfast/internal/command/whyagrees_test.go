@@ -220,20 +220,19 @@ type warningList []string
 func (l *warningList) HandleWarningHeader(_ int, _, text string) { *l = append(*l, text) }
 
 // contradictionOfWebhook says in what the agent has done otherwise than the warnings and the affinity foretold, or returns "".
-// A warning is about a pod that keeps no address, on any node, and however many addresses are free.
+// A warning is about a pod that keeps no address, however many addresses are free.
 func (s *situation) contradictionOfWebhook() string {
 	others := regexp.MustCompile(`(; )?pool \S+ does not have it`) // A node sees only its own pools.
 	failure, answer := others.ReplaceAllString(fmt.Sprint(s.failure), ""), others.ReplaceAllString(s.answers["why -f"], "")
 	isOnWrongNode := strings.Contains(failure, "on a wrong node")
 	isPassing := strings.Contains(failure, "exhausted") || strings.Contains(failure, "is taken")
-	isForNode := strings.Contains(failure, "is not for node")
 	switch {
 	case s.kept != "" && strings.Contains(s.description, "a required address"): // It requires the nodes of its kept address's pool.
 	case s.failure == nil && !s.isAllowed:
 		return "the affinity keeps the pod off a node that serves it"
 	case isOnWrongNode && s.isAllowed:
 		return "the affinity lets the pod onto a wrong node"
-	case s.failure != nil && len(s.warnings) == 0 && !isForNode && !isPassing && s.kept == "":
+	case s.failure != nil && len(s.warnings) == 0 && !isPassing && s.kept == "":
 		return "apply is silent"
 	}
 	for _, warning := range s.warnings {
@@ -245,7 +244,7 @@ func (s *situation) contradictionOfWebhook() string {
 		switch quoted, _ := json.Marshal(text); {
 		case s.kept == "" && s.failure == nil:
 			return "apply warns about a pod that starts"
-		case s.kept != "" || isForNode || isAboutSize:
+		case s.kept != "" || isAboutSize:
 		case !strings.Contains(failure, text):
 			return "warning and event have two texts"
 		case !strings.Contains(answer, strings.Trim(string(quoted), `"`)):

@@ -7,8 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // world says what happens to the packets between two ends. An end is a node's name, or "gateway".
@@ -56,6 +61,26 @@ func (w world) observe() (seen []*observation) {
 		}
 	}
 	return seen
+}
+
+func TestRouteOfTheNetworkIsBlamedForAServiceThatFails(t *testing.T) {
+	network, err := forecast.ParseNetwork("shop/lan", `{"type": "macvlan", "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["lan"], "routes": [{"dst": "0.0.0.0/0"}]}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan := &Plan{Options: Options{Interface: SecondInterface}}
+	plan.findHarmfulRoute(&forecast.Facts{
+		Settings: forecast.DefaultSettings(), Networks: map[string]forecast.Network{network.Name: network},
+		Pools: forecast.PoolsByName{"lan": {ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.0.0.0/24"}}},
+	}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}})
+	seen := world{}.observe()
+	if failures := judge(plan, seen, nil).Failures; len(failures) > 0 {
+		t.Errorf("a trial that works has the failures %v", failures)
+	}
+	seen[0].result.ServiceAnswers = false
+	if failures := judge(plan, seen, nil).Failures; len(failures) != 1 || !strings.HasPrefix(failures[0].Cause, `net1 has a default route from "routes"`) {
+		t.Errorf("the failures are %v", failures)
+	}
 }
 
 func TestFailureIsPutOnItsOwnNodesWithTheCauseThatFits(t *testing.T) {

@@ -122,12 +122,16 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range inputs.Facts(model).JudgePod(model) {
+	p.findHarmfulRoute(inputs.Facts(model), model)
+	return p, p.chooseNodes(ctx, r, inputs.Nodes, slices.DeleteFunc(choices, func(c why.InterfacePoolChoice) bool { return c.Name != p.Interface }))
+}
+
+func (p *Plan) findHarmfulRoute(facts *forecast.Facts, model *corev1.Pod) {
+	for _, f := range facts.JudgePod(model) {
 		if f.Reason == forecast.SecondDefaultRoute {
 			p.harmfulRoute = &f
 		}
 	}
-	return p, p.chooseNodes(ctx, r, inputs.Nodes, slices.DeleteFunc(choices, func(c why.InterfacePoolChoice) bool { return c.Name != p.Interface }))
 }
 
 // interfaceOfPodsIn returns how most of the pods that name a network have it, or "" if none does.

@@ -63,7 +63,7 @@ func (c *PoolChoiceInputs) NewPlan(workloads []*Workload, addAffinity func(*Work
 		for _, pod := range w.Pods {
 			last = p.addPod(w, pod, c.Resources[pod], false)
 		}
-		for _, pod := range w.MiddlePodsWithStaticAddresses() {
+		for pod := range w.MiddlePodsWithStaticAddresses() {
 			p.addPod(w, pod, c.Resources[w.Pods[0]], true)
 		}
 		p.addDemands(w, last)
