@@ -55,9 +55,7 @@ func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected se
 	if advice != "" {
 		return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
 	}
-	others += forecast.HintForFullPools(pod)
-	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one",
-		err, others, selected.From)
+	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: %s", err, others, selected.From, forecast.CureForFullPools(pod))
 }
 
 // addressHolderLookupTimeout bounds the lookup of the pod that holds an address. The lookup has its own

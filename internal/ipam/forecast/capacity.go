@@ -148,12 +148,13 @@ func JudgeHolder(pod *selection.Pod, holder string) (f Finding, isOwnPredecessor
 	return rollingUpdate(pod.OwnerKind, pod.OwnerName), pod.OwnerKind == "Deployment" && ok && strings.Count(suffix, "-") == 1 && !hasSameTemplate
 }
 
-// HintForFullPools returns a clause about rolling updates for a Deployment's pod whose pools are exhausted, or "".
-func HintForFullPools(pod *selection.Pod) string {
-	if pod.OwnerKind != "Deployment" {
-		return ""
+// CureForFullPools says how a pod whose pools are exhausted gets an address.
+func CureForFullPools(pod *selection.Pod) string {
+	cure := "add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one"
+	if pod.OwnerKind == "Deployment" {
+		cure += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
 	}
-	return fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
+	return cure
 }
 
 // JudgeWaitingPod finds a pod of the workload that waits with other annotations than the template has by now. A Deployment

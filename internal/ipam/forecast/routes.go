@@ -47,11 +47,12 @@ func linksOf(all []*Interface) (links []Link) {
 			Name: i.Input.Interface, IsKnown: network.IPAM != "", IsOwn: network.IPAM == OwnIPAM,
 			HasCoordinator: network.HasCoordinator(), KeepsRoutesApart: network.KeepsRoutesApart() || pod.Machine != "",
 		}
-		switch {
-		case l.IsOwn:
+		if l.IsOwn {
 			l.Routes = i.routes(n == 0)
-		case n == 0: // The cluster's own network is assumed to have a default route.
-			l.Routes = []Route{{To: DefaultRoute(netip.IPv4Unspecified())}}
+		}
+		hasKnownGateways := l.IsOwn && len(i.pools()) > 0 && i.pools()[0].Spec.PerNode == nil
+		if n == 0 && !hasKnownGateways { // The first interface is assumed to have a default route.
+			l.Routes = append(l.Routes, Route{To: DefaultRoute(netip.IPv4Unspecified())})
 		}
 		links = append(links, l)
 	}

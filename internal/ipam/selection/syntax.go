@@ -75,7 +75,7 @@ func (n multusNetwork) faultForMultus(isJSON bool) string {
 		return fmt.Sprintf(`has an impossible name, %s: want NAMESPACE/NAME, or JSON like [{"name":"lan"}]`, quoteName(strings.TrimPrefix(namespace+"/"+name, "/")))
 	case !isJSON && strings.Contains(name, "."):
 		return fmt.Sprintf(`has a dot in its name, which Multus takes only in JSON: write [{"name":%q}]`, name)
-	case len(n.Interface) > maxInterfaceName || strings.ContainsAny(strings.TrimSpace(n.Interface), " /@"):
+	case len(n.Interface) > maxInterfaceName || strings.ContainsAny(strings.TrimSpace(n.Interface), " \t\n/@"):
 		return fmt.Sprintf("has an impossible interface, %s: want up to %d characters, like net1", quoteName(n.Interface), maxInterfaceName)
 	case n.IPs != nil && (bounded.JSON(n.IPs, &ips) != nil || slices.ContainsFunc(ips, func(ip string) bool { return !isAddress(ip) })):
 		return `has invalid ips: want a list like ["10.6.0.11/16"]`

@@ -25,6 +25,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
@@ -188,6 +189,12 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		before := hook.forecasts.Load()
 		if c.warns("a plain "+kind, kindDocument(kind, "team: shop"), ""); hook.forecasts.Load() != before {
 			t.Errorf("the webhook is asked about a %s without annotations", kind)
+		}
+	}
+	for _, key := range forecast.Annotations() {
+		before := hook.forecasts.Load()
+		if c.warnings(kindDocument("Deployment", key+": x"), "apply", "--dry-run=server"); hook.forecasts.Load() == before {
+			t.Errorf("the chart does not send a workload with the annotation %s", key)
 		}
 	}
 	pod := func(annotations ...string) string { return kindDocument("Pod", strings.Join(annotations, ", ")) }

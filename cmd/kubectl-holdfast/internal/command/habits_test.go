@@ -60,7 +60,7 @@ func TestTextOfUsersCannotSteerATerminal(t *testing.T) {
 	c.must(err)
 	manifest, err := json.Marshal(map[string]any{
 		"apiVersion": "v1", "kind": "Pod", "metadata": map[string]any{"name": "p", "annotations": map[string]string{
-			"ipam.spidernet.io/ippool": string(quoted), "k8s.v1.cni.cncf.io/networks": "net@" + evil,
+			"ipam.spidernet.io/ippool": string(quoted), "k8s.v1.cni.cncf.io/networks": "net@\x1b]0;\u009b31m\u202e", // Multus takes this name of an interface.
 		}}, "spec": podSpec(""),
 	})
 	c.must(err)

@@ -100,7 +100,7 @@ func (a *InterfacePoolChoice) adviceForFullPools(ipVersion int64) string {
 			return p.AdviceIfFull()
 		}
 	}
-	return "add addresses to spec.ips of one" + forecast.HintForFullPools(a.input.Decoded)
+	return forecast.CureForFullPools(a.input.Decoded)
 }
 
 // needsNoPool reports whether a pod stands for an application that runs no pods, and therefore has no automatic pool.
