@@ -99,6 +99,7 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	r.remembers(t, one)
 	r.pool(t, "surveyed", "10.6.0.0/16")
 	r.stateless(t, one, "surveyed")
+	r.warnsOfRoutes(t, one, "surveyed")
 	r.moves(t, one, two, "surveyed")
 	r.keepsNames(t, one, two)
 	r.claims(t, one, two)
@@ -311,6 +312,32 @@ func (r *roles) stateless(t *testing.T, on *roleAgent, pool string) {
 	}
 	r.finishes(t, at.Pod.Name)
 	r.deletePod(t, at.Pod.Name)
+}
+
+// warnsOfRoutes starts a pod with a second default route, and waits for the event about it.
+func (r *roles) warnsOfRoutes(t *testing.T, on *roleAgent, pool string) {
+	t.Helper()
+	pods, must := r.kube.CoreV1().Pods("default"), apitest.Must[*corev1.Pod](t)
+	pod := on.podOf("two-routes", false)
+	pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}
+	pod = must(pods.Create(t.Context(), pod, metav1.CreateOptions{}))
+	at := cni.Attachment{ContainerID: "two-routes", Interface: "net1", Pod: cni.Pod{Namespace: "default", Name: pod.Name, UID: string(pod.UID)}}
+	apitest.Must[*cni.AddResult](t)(on.Add(t.Context(), cni.AddRequest{
+		Attachment: at, Network: "lan", DefaultIPv4Pools: []string{pool}, Routes: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
+	}))
+	pod.Status.PodIP, pod.Status.PodIPs = "10.244.0.2", []corev1.PodIP{{IP: "10.244.0.2"}}
+	must(pods.UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
+	apitest.Eventually(t, func() string {
+		events, err := r.kube.CoreV1().Events("default").List(t.Context(), metav1.ListOptions{FieldSelector: "reason=SecondDefaultRoute"})
+		if err != nil || len(events.Items) == 0 {
+			return fmt.Sprintf("the pod has no event about its routes (%v)", err)
+		}
+		return ""
+	})
+	if err := on.Del(t.Context(), cni.DelRequest{Attachment: at}); err != nil {
+		t.Error(err)
+	}
+	r.deletePod(t, pod.Name)
 }
 
 // finishes lets the containers of a pod end, and waits until the pod's agent deletes the endpoint.

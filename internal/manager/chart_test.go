@@ -258,8 +258,8 @@ func (s *server) stored(t *testing.T, c *admission.Certificate) string {
 			return diff
 		}
 	}
-	if len(clients) != 12 {
-		return "the chart has other webhooks than twelve"
+	if len(clients) != 14 {
+		return "the chart has other webhooks than fourteen"
 	}
 	return ""
 }
