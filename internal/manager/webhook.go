@@ -124,9 +124,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 			return multus.CheckNamespaceMayChangeNodes(smc, c.config.PluginNamespaces)
 		},
 		SharedNamespaces: c.config.SharedNamespaces,
-		Routes: []admission.Route{
-			{Resource: "networkpolicies", Warn: netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn},
-		},
+		WarnAboutPolicy:  netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn,
 	})
 	if serve, ok := ctx.Value(webhookServerKey{}).(func(context.Context, http.Handler) error); ok {
 		return serve(ctx, handler)

@@ -68,8 +68,8 @@ type Config struct {
 	Facts *FactsReader
 	// Affinity gives new pods their node affinity. If it is nil, [PathAffinity] is not served.
 	Affinity *Placer
-	// Routes lists the routes of optional features at [PathValidate].
-	Routes []Route
+	// WarnAboutPolicy returns the warnings for a NetworkPolicy that is written. It may be nil.
+	WarnAboutPolicy func(context.Context, *admissionv1.AdmissionRequest) ([]string, error)
 	// Log records the admission requests that could not be answered. The log keys are kind, name and err.
 	Log *slog.Logger
 }
@@ -234,6 +234,13 @@ func (h *Handler) defaultsOfNetwork(smc *v2beta1.SpiderMultusConfig) ([]Operatio
 		return nil, nil
 	}
 	return GroupLabelsPatch(smc), nil
+}
+
+func (h *Handler) warnAboutPolicy(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
+	if h.config.WarnAboutPolicy != nil {
+		v.warnings, err = h.config.WarnAboutPolicy(ctx, q)
+	}
+	return v, err
 }
 
 func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {

@@ -27,7 +27,7 @@ func (h *Handler) validations() routes {
 	isControllerWrite := func(q *admissionv1.AdmissionRequest) bool {
 		return writeOf("spiderippools")(q) && isFromPoolController(q)
 	}
-	all := routes{
+	return routes{
 		{isPodOrStatefulSetRequest, judging(h.validateWorkload)},
 		{isControllerWrite, validating(h.validateControllerWrite)},
 		{writeOf("spiderippools"), validating(h.validatePool)},
@@ -38,23 +38,8 @@ func (h *Handler) validations() routes {
 		{writeOf("spidermultusconfigs"), validating(h.validateNetwork)},
 		{isNetworkDeletion, judging(h.warnAboutNetworkDeletion)},
 		{requestFor("network-attachment-definitions"), validating(h.validateDefinition)},
+		{requestFor("networkpolicies"), judging(h.warnAboutPolicy)},
 	}
-	for _, r := range h.config.Routes {
-		all = append(all, routes{{requestFor(r.Resource), judging(r.judge)}}...)
-	}
-	return all
-}
-
-// Route lets a feature warn about the objects of a kind that the webhook has no rules for.
-type Route struct {
-	// Resource is the kind's name in URLs. The chart's webhook configuration has to list it too.
-	Resource string
-	Warn     func(context.Context, *admissionv1.AdmissionRequest) ([]string, error)
-}
-
-func (r Route) judge(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
-	v.warnings, err = r.Warn(ctx, q)
-	return v, err
 }
 
 type matchFunc func(*admissionv1.AdmissionRequest) bool

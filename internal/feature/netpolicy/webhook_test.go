@@ -26,7 +26,7 @@ import (
 // kubectlApply registers the chart's webhook for NetworkPolicies, and applies policies with kubectl.
 func kubectlApply(n *tenant) {
 	server := httptest.NewTLSServer(admission.NewHandler(admission.Config{
-		Routes: []admission.Route{{Resource: "networkpolicies", Warn: AdmissionWarner{Kube: n.api.Kube()}.Warn}}, Log: slog.New(slog.NewTextHandler(n.Output(), nil)),
+		WarnAboutPolicy: AdmissionWarner{Kube: n.api.Kube()}.Warn, Log: slog.New(slog.NewTextHandler(n.Output(), nil)),
 	}))
 	defer server.Close()
 	rendered := apitest.Must[[]byte](n.T)(exec.CommandContext(n.Context(), filepath.Join(apitest.BinDir(), "helm"), "template", "../../../charts/holdfast",
