@@ -10,12 +10,9 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent/inspect"
-	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/buildversion"
 	"github.com/holdfast-ipam/holdfast/internal/install"
 )
@@ -54,19 +51,13 @@ func newApp() *cli.App {
 			{
 				Name: "install-cni", Usage: "install the CNI plugins and their configuration on this node",
 				Flags: installCNIFlags(), Action: runInstallCNI,
-			}, {
-				Name: "journal", Usage: "list the addresses that this node has assigned or keeps, with their pods",
-				Flags: socketAndOutputFlags(), Action: printNodeJournal,
-			}, {
-				Name: "metrics", Usage: "print the metrics of this node's agent",
-				Flags: socketAndOutputFlags()[:1], Action: func(c *cli.Context) error {
-					return inspect.Metrics(c.Context, c.String("socket"), c.App.Writer)
-				},
 			},
+			journalCommand(),
+			metricsCommand(),
 			awaitAgentsCommand(),
 			installCRDsCommand(),
-			saveEditsCommand(),
-			restoreEditsCommand(),
+			editsCommand("save-edits", install.SaveEdits),
+			editsCommand("restore-edits", install.RestoreEdits),
 			releaseAddressCommand(),
 			addressHistoryCommand(),
 			describeNodeCommand(),
@@ -122,19 +113,4 @@ func runInstallCNI(c *cli.Context) error {
 		Binary: c.String("binary"), BinDir: c.String("bin-dir"), Names: install.PluginNames(),
 		Conf: c.String("conf"), ConfDir: c.String("conf-dir"), ConfName: c.String("conf-name"), Warnings: c.App.ErrWriter,
 	})
-}
-
-func socketAndOutputFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{Name: "socket", Value: cni.DefaultSocket, Usage: "`path` of the unix socket between plugin and agent"},
-		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`format`: table or json"},
-	}
-}
-
-func printNodeJournal(c *cli.Context) error {
-	format := c.String("output")
-	if format != "table" && format != "json" {
-		return fmt.Errorf("--output is %q: want table or json", format)
-	}
-	return inspect.Journal(c.Context, c.String("socket"), format == "json", time.Now(), os.Stdout)
 }

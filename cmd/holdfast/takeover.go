@@ -1,12 +1,9 @@
 package main
 
 import (
-	"fmt"
 	"os"
 
 	"github.com/urfave/cli/v2"
-	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
@@ -23,20 +20,15 @@ func spiderpoolTakeoverCommand() *cli.Command {
 			&cli.BoolFlag{Name: "back", Usage: "prepare the cluster for Spiderpool in place of Holdfast"},
 			&cli.BoolFlag{Name: "drop-unknown-fields", Usage: "replace the CRDs although that loses the fields which --dry-run names"},
 			&cli.StringFlag{Name: "values", Usage: "`path` of a values file of Spiderpool's chart, to be judged for Holdfast's"},
-			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},
-			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`format`: table or json"},
+			kubeconfigFlag(), contextFlag(),
+			outputFlag(),
 		},
-		Action: runSpiderpoolTakeover,
+		Action: withOutput(runSpiderpoolTakeover),
 	}
 }
 
-func runSpiderpoolTakeover(c *cli.Context) error {
-	format := c.String("output")
-	if format != "table" && format != "json" {
-		return fmt.Errorf("--output is %q: want table or json", format)
-	}
-	o := takeover.Options{Back: c.Bool("back"), DryRun: c.Bool("dry-run"), DropUnknownFields: c.Bool("drop-unknown-fields"), JSON: format == "json"}
+func runSpiderpoolTakeover(c *cli.Context, asJSON bool) error {
+	o := takeover.Options{Back: c.Bool("back"), DryRun: c.Bool("dry-run"), DropUnknownFields: c.Bool("drop-unknown-fields"), JSON: asJSON}
 	code := takeover.ExitReviewIncomplete
 	err := func() (err error) {
 		if path := c.String("values"); path != "" {
@@ -44,7 +36,7 @@ func runSpiderpoolTakeover(c *cli.Context) error {
 				return err
 			}
 		}
-		if o.API, err = loadKubeconfig(c.String("kubeconfig"), c.String("context")); err != nil {
+		if o.API, err = loadKubeconfig(c); err != nil {
 			return err
 		}
 		code, err = takeover.Run(c.Context, o, c.App.Writer)
@@ -57,16 +49,4 @@ func runSpiderpoolTakeover(c *cli.Context) error {
 		return cli.Exit("", code)
 	}
 	return nil
-}
-
-// loadKubeconfig loads the client configuration as kubectl does. An empty path or contextName selects
-// kubectl's default file or context.
-func loadKubeconfig(path, contextName string) (*rest.Config, error) {
-	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	rules.ExplicitPath = path
-	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: contextName}).ClientConfig()
-	if err != nil {
-		return nil, fmt.Errorf("find the API server: %w", err)
-	}
-	return config, nil
 }
