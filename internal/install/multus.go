@@ -296,9 +296,8 @@ func (k *multusFileKeeper) requestToken(ctx context.Context, boundTo *authentica
 	if err != nil {
 		return "", err
 	}
-	seconds := int64(multusTokenLifetime.Seconds())
 	body, err := json.Marshal(authenticationv1.TokenRequest{
-		Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds, BoundObjectRef: boundTo},
+		Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(multusTokenLifetime.Seconds())), BoundObjectRef: boundTo},
 	})
 	if err != nil {
 		return "", err

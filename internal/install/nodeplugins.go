@@ -2,6 +2,7 @@ package install
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -77,9 +78,7 @@ func addOptionalPluginsToMultus(conf []byte, isInstalled func(name string) bool)
 	}
 	for _, plugin := range objectsInJSONArray(delegates[0]["plugins"]) {
 		own, _ := plugin["capabilities"].(map[string]any)
-		for name, enabled := range own {
-			capabilities[name] = enabled
-		}
+		maps.Copy(capabilities, own)
 	}
 	multus["capabilities"] = capabilities
 	return json.MarshalIndent(top, "", "  ")

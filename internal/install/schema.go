@@ -3,6 +3,7 @@ package install
 import (
 	"fmt"
 
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/yaml"
 )
 
@@ -32,33 +33,25 @@ func isStrictSchemaSuperset(storedCRD, otherCRD []byte) (bool, error) {
 		return false, err
 	}
 	wanted, err := crdFieldPaths(otherCRD)
-	if err != nil {
-		return false, err
-	}
-	for path := range wanted {
-		if !has[path] {
-			return false, nil
-		}
-	}
-	return len(has) > len(wanted), nil
+	return err == nil && has.IsSuperset(wanted) && len(has) > len(wanted), err
 }
 
 // crdFieldPaths returns the versions, fields and enum values of a CustomResourceDefinition as a set of paths
 // such as "v2beta1.spec.subnet".
-func crdFieldPaths(text []byte) (map[string]bool, error) {
+func crdFieldPaths(text []byte) (sets.Set[string], error) {
 	var d crdSchemas
 	if err := yaml.Unmarshal(text, &d); err != nil {
 		return nil, fmt.Errorf("read a CustomResourceDefinition: %w", err)
 	}
-	paths := map[string]bool{}
+	paths := sets.New[string]()
 	for _, version := range d.Spec.Versions {
 		version.Schema.OpenAPIV3Schema.collectFieldPaths(paths, version.Name)
 	}
 	return paths, nil
 }
 
-func (s *openAPISchema) collectFieldPaths(paths map[string]bool, path string) {
-	paths[path] = true
+func (s *openAPISchema) collectFieldPaths(paths sets.Set[string], path string) {
+	paths.Insert(path)
 	for name, field := range s.Properties {
 		field.collectFieldPaths(paths, path+"."+name)
 	}
@@ -67,7 +60,7 @@ func (s *openAPISchema) collectFieldPaths(paths map[string]bool, path string) {
 	}
 	for _, value := range s.Enum {
 		if word, ok := value.(string); ok { // Some generators also list true and false.
-			paths[path+"="+word] = true
+			paths.Insert(path + "=" + word)
 		}
 	}
 }

@@ -36,11 +36,7 @@ type SysctlProblem struct {
 // FindSysctlProblems returns the node's kernel settings that can make pods lose packets. proc is the directory
 // /proc, and isPoolSubnet reports whether a subnet belongs to a pool.
 func FindSysctlProblems(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) []SysctlProblem {
-	found := append(checkNeighbourTables(proc), checkForwarding(proc)...)
-	if f, ok := checkRPFilter(proc, interfaces, isPoolSubnet); ok {
-		found = append(found, f)
-	}
-	return found
+	return slices.Concat(checkNeighbourTables(proc), checkForwarding(proc), checkRPFilter(proc, interfaces, isPoolSubnet))
 }
 
 // checkForwarding returns a finding if IPv4 forwarding is off. The reference plugin ptp turns it on, but a
@@ -58,7 +54,7 @@ func checkForwarding(proc fs.FS) []SysctlProblem {
 // second interface then drops the packets that pods of other nodes send to the second interface's address.
 // The node-network container prevents that, except for NodePorts, on the interface with the default route.
 // The kernel uses the higher of the interface's value and the value for "all" (ip-sysctl.rst).
-func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) (SysctlProblem, bool) {
+func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) []SysctlProblem {
 	all := readSysctl(proc, "sys/net/ipv4/conf/all/rp_filter")
 	for _, on := range interfaces {
 		network, ok := findUnderlaySubnet(on, isPoolSubnet)
@@ -70,13 +66,13 @@ func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.P
 			if !ok || isContainerLink(other.Name) || max(all, readSysctl(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
 				continue
 			}
-			return SysctlProblem{"StrictReversePathFilter", fmt.Sprintf(
+			return []SysctlProblem{{"StrictReversePathFilter", fmt.Sprintf(
 				"this node has an address in %s on %s, and a strict rp_filter on %s: it drops what pods of this network on other nodes send to a NodePort of %s. "+
 					"If they need that, or do not reach the address at all, set net.ipv4.conf.all.rp_filter=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-				network, on.Name, other.Name, addr, looseRPFilter), "net.ipv4.conf." + other.Name + ".rp_filter"}, true
+				network, on.Name, other.Name, addr, looseRPFilter), "net.ipv4.conf." + other.Name + ".rp_filter"}}
 		}
 	}
-	return SysctlProblem{}, false
+	return nil
 }
 
 // isContainerLink reports whether an interface's name shows a bridge for the node's own containers. No
@@ -178,13 +174,9 @@ func TuneSysctls(proc string) ([]string, error) {
 	}
 	files := os.DirFS(proc)
 	isLoose := readSysctl(files, "sys/net/ipv4/conf/all/rp_filter") == looseRPFilter
-	if filters, err := fs.Glob(files, "sys/net/ipv4/conf/*/rp_filter"); err == nil && !isLoose {
-		for _, path := range filters {
-			if readSysctl(files, path) == 1 {
-				set("sys/net/ipv4/conf/all/rp_filter", looseRPFilter)
-				break
-			}
-		}
+	isStrict := func(path string) bool { return readSysctl(files, path) == 1 }
+	if filters, err := fs.Glob(files, "sys/net/ipv4/conf/*/rp_filter"); err == nil && !isLoose && slices.ContainsFunc(filters, isStrict) {
+		set("sys/net/ipv4/conf/all/rp_filter", looseRPFilter)
 	}
 	for _, family := range []string{"ipv4", "ipv6"} {
 		path := "sys/net/" + family + "/neigh/default/gc_thresh3"

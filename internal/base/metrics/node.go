@@ -85,11 +85,9 @@ func NewNode(registry prometheus.Registerer) *Node {
 // ObserveCNIRequest records the outcome and the duration of one CNI request on the agent's socket.
 func (m *Node) ObserveCNIRequest(path string, err error, took time.Duration) {
 	outcome := "ok"
-	var exhausted *lease.ExhaustedError
-	switch {
-	case errors.As(err, &exhausted):
+	if _, isExhausted := errors.AsType[*lease.ExhaustedError](err); isExhausted {
 		outcome = "exhausted"
-	case err != nil:
+	} else if err != nil {
 		outcome = "error"
 	}
 	verb := filepath.Base(path)
@@ -156,25 +154,15 @@ func (m *Node) RegisterLeaseMetrics(l *lease.Lessee) {
 		Name: "holdfast_assigning_until_timestamp_seconds",
 		Help: "Until when the node may assign new addresses without hearing from the API server, in seconds since 1970; 0 before it may.",
 	}, func() float64 { return unixSeconds(l.TrustedUntil()) }))
-	for _, state := range []lease.State{lease.Assigned, lease.Placing, lease.Retained, lease.Cooling, lease.Yielding} {
+	countLeased := func(state lease.State, count func() int) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name:        "holdfast_leased_addresses",
 			Help:        "Addresses leased to this node, by their state in the journal.",
 			ConstLabels: prometheus.Labels{"state": string(state)},
-		}, func() float64 { return float64(countEntriesInState(l.Entries(), state)) }))
+		}, func() float64 { return float64(count()) }))
 	}
-	m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name:        "holdfast_leased_addresses",
-		Help:        "Addresses leased to this node, by their state in the journal.",
-		ConstLabels: prometheus.Labels{"state": "free"},
-	}, func() float64 { return float64(len(l.Free())) }))
-}
-
-func countEntriesInState(entries []lease.Entry, state lease.State) (n int) {
-	for _, e := range entries {
-		if e.State == state {
-			n++
-		}
+	for _, state := range []lease.State{lease.Assigned, lease.Placing, lease.Retained, lease.Cooling, lease.Yielding} {
+		countLeased(state, func() int { return len(l.Where(func(e *lease.Entry) bool { return e.State == state })) })
 	}
-	return n
+	countLeased("free", func() int { return len(l.Free()) })
 }

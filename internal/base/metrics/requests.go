@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -13,20 +14,10 @@ import (
 // made.
 type requestCauseKey struct{}
 
-// backgroundRequestCause is the value of the metric label "cause" for API requests that no CNI request waits for.
-const backgroundRequestCause = "background"
-
 // WithRequestCause returns a context whose API requests are counted under cause. The cause is the verb of the CNI
-// request that waits for them, or "prepare" for work ahead of an ADD.
+// request that waits for them, or "prepare" for work ahead of an ADD. Without one, it is "background".
 func WithRequestCause(ctx context.Context, cause string) context.Context {
 	return context.WithValue(ctx, requestCauseKey{}, cause)
-}
-
-func causeFromContext(ctx context.Context) string {
-	if cause, ok := ctx.Value(requestCauseKey{}).(string); ok {
-		return cause
-	}
-	return backgroundRequestCause
 }
 
 // requestCounter is a transport that counts API requests by their cause ([WithRequestCause]), and responses by
@@ -40,7 +31,8 @@ type requestCounter struct {
 // RoundTrip counts the request and sends it.
 func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	verb, resource := RequestVerbAndResource(r)
-	c.requests.WithLabelValues(verb, resource, causeFromContext(r.Context())).Inc()
+	cause, _ := r.Context().Value(requestCauseKey{}).(string)
+	c.requests.WithLabelValues(verb, resource, cmp.Or(cause, "background")).Inc()
 	answer, err := c.next.RoundTrip(r)
 	code := "none"
 	if err == nil {
