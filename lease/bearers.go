@@ -131,7 +131,7 @@ func (l *Lessee) prepareRecordingPodInPin(ctx context.Context, pin Pin, pod Bear
 	return func(b *Block) error {
 		now, _ := b.PinAt(pin.Addr)
 		var dropped []Bearer
-		if b.LeasedTo(l.node.UID).Has(Offset(pin.Addr)) {
+		if b.isLeasedTo(l.node.UID, pin.Addr) {
 			dropped = ended
 		}
 		bearers, err := now.Bearers.withPod(pod, dropped)

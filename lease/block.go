@@ -94,7 +94,10 @@ func Name(prefix netip.Prefix) string {
 // ParseName is the inverse of [Name]. It refuses every string that Name does
 // not return.
 func ParseName(name string) (netip.Prefix, error) {
-	addr, length, _ := cutLast(name, "-")
+	addr, length := name, ""
+	if i := strings.LastIndex(name, "-"); i >= 0 {
+		addr, length = name[:i], name[i+1:]
+	}
 	if strings.Count(addr, "-") == 7 {
 		addr = strings.ReplaceAll(addr, "-", ":")
 	}
@@ -103,14 +106,6 @@ func ParseName(name string) (netip.Prefix, error) {
 		return netip.Prefix{}, fmt.Errorf("%q is not the name of a block, like 10.6.168.96-28", name)
 	}
 	return prefix, nil
-}
-
-func cutLast(s, sep string) (before, after string, found bool) {
-	i := strings.LastIndex(s, sep)
-	if i < 0 {
-		return s, "", false
-	}
-	return s[:i], s[i+len(sep):], true
 }
 
 // Addr returns the address at the offset.
@@ -137,6 +132,10 @@ func (b *Block) LeasedTo(nodeUID string) Set {
 	return 0
 }
 
+func (b *Block) isLeasedTo(nodeUID string, addr netip.Addr) bool {
+	return b.LeasedTo(nodeUID).Has(Offset(addr))
+}
+
 // Leased returns the addresses that are leased to any node.
 func (b *Block) Leased() Set {
 	var s Set
@@ -150,7 +149,7 @@ func (b *Block) Leased() Set {
 func (b *Block) Pinned() Set {
 	var s Set
 	for _, p := range b.Pins {
-		s |= singleOffset(Offset(p.Addr))
+		s |= setOf(p.Addr)
 	}
 	return s
 }
@@ -169,6 +168,11 @@ func (b *Block) PinAt(addr netip.Addr) (Pin, bool) {
 		}
 	}
 	return Pin{}, false
+}
+
+func (b *Block) isPinnedTo(addr netip.Addr, id Identity) bool {
+	pin, ok := b.PinAt(addr)
+	return ok && pin.Identity.Same(id)
 }
 
 // LesseeOf returns the node that leases addr.
@@ -218,7 +222,7 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 	case pinned:
 		return b.TakeOver(node, addr, pod) == nil
 	}
-	b.addToLease(node, singleOffset(Offset(addr)))
+	b.addToLease(node, setOf(addr))
 	return true
 }
 
@@ -236,7 +240,7 @@ func (b *Block) yieldable(nodeUID string) Set {
 	addrs := b.LeasedTo(nodeUID)
 	for _, p := range b.Pins {
 		if !p.Holder().isPodOrIPAMClaim() {
-			addrs &^= singleOffset(Offset(p.Addr))
+			addrs &^= setOf(p.Addr)
 		}
 	}
 	return addrs
@@ -268,7 +272,7 @@ var ErrNotLeased = errors.New("the address is not leased to this node")
 // [ErrNotPinned] if the address is pinned to another owner. If the pin exists already, Pin clears
 // [Pin.Releasing].
 func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
-	if !b.LeasedTo(nodeUID).Has(Offset(addr)) {
+	if !b.isLeasedTo(nodeUID, addr) {
 		return fmt.Errorf("pin %s for %s: %w", addr, id, ErrNotLeased)
 	}
 	if err := id.Validate(); err != nil {
@@ -320,14 +324,13 @@ func (b *Block) Drop(addr netip.Addr, id Identity) error {
 // TakeOver moves the lease of a pinned address to the given node, and clears [Pin.Releasing]. Any other node
 // loses its lease of the address. TakeOver fails with [ErrNotPinned] unless the address is pinned to id.
 func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
-	pin, ok := b.PinAt(addr)
-	if !ok || !pin.Identity.Same(id) {
+	if !b.isPinnedTo(addr, id) {
 		return fmt.Errorf("take %s over for %s: %w", addr, id, ErrNotPinned)
 	}
 	if from, leased := b.LesseeOf(addr); leased {
-		b.removeFromLease(from.UID, singleOffset(Offset(addr)))
+		b.removeFromLease(from.UID, setOf(addr))
 	}
-	b.addToLease(node, singleOffset(Offset(addr)))
+	b.addToLease(node, setOf(addr))
 	return b.Pin(node.UID, addr, id)
 }
 
@@ -413,7 +416,7 @@ func (b *Block) Validate() error {
 		if pinned.Has(Offset(p.Addr)) {
 			return fmt.Errorf("block %s: %s is pinned twice", b.Name(), p.Addr)
 		}
-		pinned |= singleOffset(Offset(p.Addr))
+		pinned |= setOf(p.Addr)
 	}
 	return nil
 }

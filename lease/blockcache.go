@@ -94,7 +94,7 @@ func (c *blockCache) get(prefix netip.Prefix) (b Block, fresh bool) {
 // isLeased reports whether this node leases addr.
 func (c *blockCache) isLeased(addr netip.Addr) bool {
 	v, ok := c.blocks[BlockOf(addr)]
-	return ok && v.block.LeasedTo(c.nodeUID).Has(Offset(addr))
+	return ok && v.block.isLeasedTo(c.nodeUID, addr)
 }
 
 func (c *blockCache) pinAt(addr netip.Addr) (Pin, bool) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -148,6 +149,10 @@ func (e *Entry) sandboxesExcept(container string) []string {
 		}
 	}
 	return others
+}
+
+func (e *Entry) hasSandbox(container string) bool {
+	return e.Container == container || slices.Contains(e.Others, container)
 }
 
 // Sandboxes returns the sandboxes that have the address.

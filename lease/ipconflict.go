@@ -34,7 +34,7 @@ func (l *Lessee) SetAside(ctx context.Context, s Sandbox, addrs []netip.Addr, du
 func (l *Lessee) SetAsideFor(
 	ctx context.Context, s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration,
 ) (bool, error) {
-	if len(addrs) == 0 || s.Container == "" || s.Container == UnknownSandbox {
+	if len(addrs) == 0 || !isContainerID(s.Container) {
 		return false, ErrNotHeld
 	}
 	e := l.journal.get(addrs[0])
@@ -73,13 +73,12 @@ func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, hostM
 	again := 0
 	for _, addr := range addrs {
 		e, ok := l.journal.entries[addr]
-		hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
 		switch {
 		case !ok || e.Owner.Interface != s.Owner.Interface || e.Identity() != first.Identity():
 			return false, ErrNotHeld
 		case e.InConflict() && e.Container == s.Container:
 			again++
-		case e.State != Assigned || e.Owner != first.Owner || !hasSandbox:
+		case e.State != Assigned || e.Owner != first.Owner || !e.hasSandbox(s.Container):
 			return false, ErrNotHeld
 		case e.Sticky || e.Pinning || len(e.Others) > 0 || l.stock.isReserved(addr):
 			return false, nil
@@ -148,7 +147,7 @@ func (l *Lessee) syncExternalHostPins(ctx context.Context) error {
 	errs := []error{l.removePins(ctx, outdated)}
 	for _, p := range missing {
 		errs = append(errs, l.blocks.update(ctx, BlockOf(p.Addr), func(b *Block) error {
-			if b.LeasedTo(l.node.UID).Has(Offset(p.Addr)) {
+			if b.isLeasedTo(l.node.UID, p.Addr) {
 				b.Hold(p.Addr, p.Identity)
 			}
 			return nil

@@ -671,6 +671,5 @@ func (l *Lessee) Used(p Pool) (n int) {
 // Has reports whether the journal assigns the address to the sandbox.
 func (l *Lessee) Has(s Sandbox, addr netip.Addr) bool {
 	e := l.journal.get(addr)
-	hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
-	return e.State == Assigned && e.Owner.Interface == s.Owner.Interface && hasSandbox
+	return e.State == Assigned && e.Owner.Interface == s.Owner.Interface && e.hasSandbox(s.Container)
 }

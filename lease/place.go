@@ -281,7 +281,7 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 		return false, err
 	}
 	pin, ok := b.PinAt(addr)
-	if !ok || !pin.Identity.Same(r.identity()) || !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+	if !ok || !pin.Identity.Same(r.identity()) || !b.isLeasedTo(l.node.UID, addr) {
 		return false, nil
 	}
 	if !pin.Releasing && !pin.needsRecordOfPod(r.podAsBearer()) {
@@ -292,7 +292,7 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 		return false, err
 	}
 	err = l.blocks.update(ctx, b.prefix, func(b *Block) error {
-		if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+		if !b.isLeasedTo(l.node.UID, addr) {
 			return ErrNotLeased
 		}
 		return cmp.Or(b.Unmark(addr, r.identity()), record(b))

@@ -164,7 +164,7 @@ func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools
 		}
 		if !l.stock.reserveIfFree(a.Addr) {
 			err := l.blocks.update(ctx, BlockOf(a.Addr), func(b *Block) error {
-				b.Claim(l.node, singleOffset(Offset(a.Addr)))
+				b.Claim(l.node, setOf(a.Addr))
 				return nil
 			})
 			if err != nil {

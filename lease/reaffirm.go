@@ -108,9 +108,9 @@ func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, belongsToEntry
 	lessee, leased := b.LesseeOf(e.Addr)
 	ownedByOther := pinned && pin.Holder().OutlivesPod() && !pin.Identity.Same(id)
 	if !leased && !ownedByOther {
-		b.addToLease(node, singleOffset(Offset(e.Addr)))
+		b.addToLease(node, setOf(e.Addr))
 	}
-	if e.callsForPin() && b.LeasedTo(node.UID).Has(Offset(e.Addr)) {
+	if e.callsForPin() && b.isLeasedTo(node.UID, e.Addr) {
 		if pin.yieldsToUse() && lessee.UID == node.UID {
 			_ = b.Drop(e.Addr, pin.Identity) // Drop cannot fail: the block has this pin, which outlives no pod.
 		}

@@ -108,7 +108,7 @@ func (l *Lessee) restoreLeasesInBlock(ctx context.Context, prefix netip.Prefix, 
 
 func entryAddrSet(entries []Entry) (s Set) {
 	for _, e := range entries {
-		s |= singleOffset(Offset(e.Addr))
+		s |= setOf(e.Addr)
 	}
 	return s
 }
@@ -120,7 +120,7 @@ func entryAddrSet(entries []Entry) (s Set) {
 func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool) (waiting Set, more bool) {
 	moved := false
 	for _, e := range journal {
-		at := singleOffset(Offset(e.Addr))
+		at := setOf(e.Addr)
 		owned := e.State == Assigned || e.State == Retained
 		pin, pinned := b.PinAt(e.Addr)
 		own := pinned && pin.Identity.Same(e.Identity())

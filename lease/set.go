@@ -3,6 +3,7 @@ package lease
 import (
 	"iter"
 	"math/bits"
+	"net/netip"
 	"strconv"
 )
 
@@ -15,6 +16,9 @@ const wholeBlock Set = 1<<Size - 1
 
 // singleOffset returns the set that contains only the given offset.
 func singleOffset(offset int) Set { return 1 << offset }
+
+// setOf returns the set that contains only the given address of its block.
+func setOf(addr netip.Addr) Set { return singleOffset(Offset(addr)) }
 
 // Has reports whether the offset is in s.
 func (s Set) Has(offset int) bool { return s&singleOffset(offset) != 0 }

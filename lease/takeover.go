@@ -35,10 +35,10 @@ func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAd
 				return false, err
 			}
 		}
-		if pin, ok := b.PinAt(addr); !ok || !pin.Identity.Same(id) {
+		if !b.isPinnedTo(addr, id) {
 			return false, nil
 		}
-		if b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+		if b.isLeasedTo(l.node.UID, addr) {
 			// Only the state Assigned counts, because entries in other states are from an earlier lease.
 			if e := l.journal.get(addr); e.State == Assigned && !(e.Sticky && e.Identity().Same(id)) {
 				return false, nil // An unrelated pod has the address.
@@ -71,8 +71,7 @@ func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAd
 
 // needsTakeOver reports whether b shows addr as pinned to id and not leased to this node.
 func (l *Lessee) needsTakeOver(b *Block, addr netip.Addr, id Identity) bool {
-	pin, ok := b.PinAt(addr)
-	return ok && pin.Identity.Same(id) && !b.LeasedTo(l.node.UID).Has(Offset(addr))
+	return b.isPinnedTo(addr, id) && !b.isLeasedTo(l.node.UID, addr)
 }
 
 // takeOver moves the lease of one address to this node. The update fails if the block has changed since b was
@@ -117,10 +116,9 @@ func (l *Lessee) journalAddrBeforeTakeOver(r *Request, a *EndpointAddress) error
 	e := l.journal.entries[a.Addr]
 	lives := e.Owner == r.Owner && e.State == Assigned // An earlier sandbox of the pod has the address.
 	if !l.stock.isReserved(a.Addr) && !lives {
-		l.journal.set(Entry{
-			Addr: a.Addr, State: Retained, Since: l.now(), Owner: Owner{Interface: r.Owner.Interface},
-			Namespace: r.Namespace, Pod: r.Pod, Kind: r.Kind, Sticky: true, Detail: a.Detail,
-		})
+		e = l.retainedEntry(a.Addr, r.identity())
+		e.Detail = a.Detail
+		l.journal.set(e)
 	}
 	l.mu.Unlock()
 	return l.journal.flush()

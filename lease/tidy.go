@@ -224,7 +224,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	if err != nil {
 		return err
 	}
-	if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+	if !b.isLeasedTo(l.node.UID, addr) {
 		l.changeEntryUnlessReassigned(&e, func() { l.journal.drop(addr) })
 		return nil
 	}
@@ -317,10 +317,10 @@ func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) 
 func (l *Lessee) withdrawPin(ctx context.Context, addr netip.Addr, id Identity) error {
 	for _, step := range []func(*Block, netip.Addr, Identity) error{(*Block).MarkReleasing, (*Block).Unpin} {
 		err := l.blocks.update(ctx, BlockOf(addr), func(b *Block) error {
-			if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+			if !b.isLeasedTo(l.node.UID, addr) {
 				return ErrNotLeased
 			}
-			if pin, ok := b.PinAt(addr); !ok || !pin.Identity.Same(id) {
+			if !b.isPinnedTo(addr, id) {
 				return nil // Another update has removed the pin.
 			}
 			return step(b, addr, id)
