@@ -53,37 +53,27 @@ func MasterOf(devices, address string) (Master, error) {
 	var names []string
 	var m Master
 	for _, entry := range entries {
-		addrs, err := listAddresses(entry.Name())
+		link, err := netlink.LinkByName(entry.Name())
 		if _, gone := errors.AsType[netlink.LinkNotFoundError](err); gone {
 			continue // The interface is in another namespace.
+		}
+		var addrs []netlink.Addr
+		if err == nil {
+			addrs, err = netns.Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(link, netlink.FAMILY_ALL) })
 		}
 		if err != nil {
 			return Master{}, fmt.Errorf("read the addresses of %s, the physical function of %s: %w", entry.Name(), address, err)
 		}
-		names, m.Addresses = append(names, entry.Name()), append(m.Addresses, addrs...)
+		names = append(names, entry.Name())
+		for _, a := range addrs {
+			if p, ok := netipx.FromStdIPNet(a.IPNet); ok && !p.Addr().IsLinkLocalUnicast() {
+				m.Addresses = append(m.Addresses, p)
+			}
+		}
 	}
 	if len(names) == 0 {
 		return Master{}, fmt.Errorf("%w: the physical function of %s has no interface here", ErrNoFunction, address)
 	}
 	m.Name = strings.Join(names, ", ")
 	return m, nil
-}
-
-// listAddresses returns the addresses of an interface without link-local ones.
-func listAddresses(name string) ([]netip.Prefix, error) {
-	link, err := netlink.LinkByName(name)
-	if err != nil {
-		return nil, err
-	}
-	list, err := netns.Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(link, netlink.FAMILY_ALL) })
-	if err != nil {
-		return nil, err
-	}
-	var prefixes []netip.Prefix
-	for _, a := range list {
-		if p, ok := netipx.FromStdIPNet(a.IPNet); ok && !p.Addr().IsLinkLocalUnicast() {
-			prefixes = append(prefixes, p)
-		}
-	}
-	return prefixes, nil
 }

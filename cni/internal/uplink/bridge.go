@@ -1,6 +1,7 @@
 package uplink
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -95,7 +96,6 @@ func (n *Network) adviseLocalBridge() string {
 		`or "localBridge": true beside "type" in a CNI configuration)`, section)
 }
 
-// listBridgeUplinks returns the uplinks of a Linux bridge.
 func (n *Network) listBridgeUplinks(bridge *netlink.Bridge) ([]uplinkPort, error) {
 	ports, err := listPorts(bridge)
 	if err != nil {
@@ -105,14 +105,11 @@ func (n *Network) listBridgeUplinks(bridge *netlink.Bridge) ([]uplinkPort, error
 	usesOnlyTrunk := n.VLAN == 0 && len(n.VLANTrunk) > 0 // The pod chooses among the trunk's VLANs.
 	needsVLAN := filtersVLANs(bridge) && !usesOnlyTrunk
 	if needsVLAN {
-		if vlans, err = listVLANsByPort(); err != nil {
+		if vlans, err = netns.Dump(netlink.BridgeVlanList); err != nil {
 			return nil, err
 		}
 	}
-	podVLAN := n.VLAN
-	if podVLAN == 0 {
-		podVLAN = defaultVLANOf(bridge)
-	}
+	podVLAN := cmp.Or(n.VLAN, defaultVLANOf(bridge))
 	var uplinks []uplinkPort
 	for _, port := range slices.DeleteFunc(ports, isGuestPort) {
 		isMember := slices.ContainsFunc(vlans[int32(port.Attrs().Index)], func(v *nl.BridgeVlanInfo) bool { return int(v.Vid) == podVLAN })
@@ -148,15 +145,6 @@ func defaultVLANOf(bridge *netlink.Bridge) int {
 		return 1
 	}
 	return int(*bridge.VlanDefaultPVID)
-}
-
-// listVLANsByPort returns the VLANs of all bridge ports, by interface index.
-func listVLANsByPort() (vlans map[int32][]*nl.BridgeVlanInfo, err error) {
-	_, err = netns.Dump(func() (_ []struct{}, err error) {
-		vlans, err = netlink.BridgeVlanList()
-		return nil, err
-	})
-	return vlans, err
 }
 
 // listNodeInterfacesInVLAN returns the interfaces through which the node itself can be in the pod's VLAN: the

@@ -26,7 +26,6 @@ type Fault struct {
 	joinsVLANs bool
 }
 
-// newCutOffFault returns the fault of a link that leads nowhere.
 func newCutOffFault(problem, remedy string) *Fault {
 	return &Fault{
 		Problem: problem + ", so the pod would be cut off",

@@ -135,7 +135,10 @@ func (n *Network) findPhysicalFunctionFault() *Fault {
 	if n.Type == "ib-sriov" {
 		// InfiniBand needs the fabric's subnet manager, so a forced link state does not make a port work.
 		if states := readInfiniBandPortStates(n.DeviceID); len(states) > 0 {
-			return findInfiniBandFault(nic.Name, states)
+			if slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(state, "ACTIVE") }) {
+				return nil
+			}
+			return newCarrierFault(fmt.Sprintf("interface %s of this node has no active InfiniBand port (state %s)", nic.Name, strings.Join(states, ", ")))
 		}
 	}
 	if n.LinkState != "" && n.LinkState != "auto" {
@@ -166,11 +169,4 @@ func readInfiniBandPortStates(virtualFunction string) []string {
 		}
 	}
 	return states
-}
-
-func findInfiniBandFault(nic string, states []string) *Fault {
-	if slices.ContainsFunc(states, func(state string) bool { return strings.HasPrefix(state, "ACTIVE") }) {
-		return nil
-	}
-	return newCarrierFault(fmt.Sprintf("interface %s of this node has no active InfiniBand port (state %s)", nic, strings.Join(states, ", ")))
 }

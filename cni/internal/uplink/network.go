@@ -107,7 +107,7 @@ func (n *Network) readBridgeFromPodPort() {
 		return
 	}
 	n.Type, n.Bridge = "bridge", bridge.Name
-	vlans, _ := listVLANsByPort()
+	vlans, _ := netns.Dump(netlink.BridgeVlanList)
 	for _, vlan := range vlans[int32(port.Attrs().Index)] {
 		if vlan.PortVID() && int(vlan.Vid) != defaultVLANOf(bridge) {
 			n.VLAN = int(vlan.Vid)

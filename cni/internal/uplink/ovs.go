@@ -113,7 +113,6 @@ func (port ovsRow) carriesVLAN(id int) bool {
 // listOVSInterfaces returns the interfaces of the network's bridge, without the ports that the plugin
 // ovs has added for pods. Only the database knows them: in the kernel, all bridges share one datapath.
 func (n *Network) listOVSInterfaces(ctx context.Context) ([]ovsInterface, error) {
-	const podPortKey = "contNetns"
 	tables, err := n.selectOVSRows(ctx,
 		ovsSelect("Bridge", []any{[]any{"name", "==", n.Bridge}}, "ports"),
 		ovsSelect("Port", []any{}, "_uuid", "interfaces", "tag", "trunks", "vlan_mode", "external_ids"),
@@ -126,7 +125,7 @@ func (n *Network) listOVSInterfaces(ctx context.Context) ([]ovsInterface, error)
 	}
 	var all []ovsInterface
 	for _, port := range tables[1].Rows {
-		if !slices.Contains(tables[0].Rows[0].Ports, port.UUID) || port.hasExternalID(podPortKey) {
+		if !slices.Contains(tables[0].Rows[0].Ports, port.UUID) || port.isPodPort() {
 			continue
 		}
 		for _, row := range tables[2].Rows {
@@ -139,11 +138,11 @@ func (n *Network) listOVSInterfaces(ctx context.Context) ([]ovsInterface, error)
 	return all, nil
 }
 
-// hasExternalID reports whether a row's column external_ids has a key.
-func (row ovsRow) hasExternalID(key string) bool {
+// isPodPort reports whether the plugin ovs has added a row of Port for a pod.
+func (row ovsRow) isPodPort() bool {
 	var pairs [][2]string
 	_ = json.Unmarshal(row.ExternalIDs[1], &pairs) // A value of another form has no keys.
-	return slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] == key })
+	return slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] == "contNetns" })
 }
 
 // ovsSelect returns the operation that reads columns of a table (RFC 7047, section 5.2.2).
