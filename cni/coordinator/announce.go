@@ -13,15 +13,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// announceAddresses announces each address of the interface, whichever IPAM has assigned it.
-func announceAddresses(ctx context.Context, args *skel.CmdArgs, nic *link, result *current.Result, misinformed []netip.Addr) error {
-	var own []netip.Addr
-	for _, a := range nic.globalAddrs() {
-		own = append(own, a.prefix.Addr())
-	}
-	return announce.Addresses(ctx, args, own, result, misinformed)
-}
-
 // announceIfDisabledByCluster announces the interface's addresses if only the SpiderCoordinator has turned the plugin
 // off. The network's IPAM cannot know that, and has left the announcement to this plugin.
 func (c *networkConfig) announceIfDisabledByCluster(ctx context.Context, args *skel.CmdArgs) error {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 
 	"github.com/containernetworking/plugins/pkg/ns"
@@ -16,52 +15,45 @@ import (
 // apply configures the pod's and the node's network namespace. It keeps what is already correct, so it can be
 // repeated after a partial run. It removes old routes only after it has added their replacements.
 // The snapshots are those from which the plan was made, and get the ends of the veth pair.
-func (p *interfacePlan) apply(node, pod *netnsHandle, nodeState, podState *netnsSnapshot) error {
-	hostVeth, podVeth := "", ""
+func (p *interfacePlan) apply(node, pod *netnsHandle, nodeState, podState *netnsSnapshot) (err error) {
+	var nodeEnd, podEnd link
 	if p.pair != nil {
-		nodeEnd, podEnd, err := p.pair.createOrAdjust(node, pod)
-		if err != nil {
+		if nodeEnd, podEnd, err = p.pair.createOrAdjust(node, pod); err != nil {
 			return err
 		}
 		nodeState.putLink(nodeEnd)
 		podState.putLink(podEnd)
-		hostVeth, podVeth = nodeEnd.name, podEnd.name
 	}
 	if err := p.applyNICSettings(pod); err != nil {
 		return err
 	}
-	if err := p.pod.apply(pod, podState, podVeth); err != nil {
+	if err := p.pod.apply(pod, podState, podEnd.name); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
 	if err := applyReplyMarkRules(pod, p.pod.markFamilies); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
-	if err := p.node.apply(node, nodeState, hostVeth); err != nil {
+	if err := p.node.apply(node, nodeState, nodeEnd.name); err != nil {
 		return fmt.Errorf("on the node: %w", err)
 	}
 	return nil
 }
 
-// applyNICSettings sets the MAC address and the transmit queue length of the pod's interface.
 func (p *interfacePlan) applyNICSettings(pod *netnsHandle) error {
-	if p.mac == "" && p.txQueueLen == 0 {
+	if p.mac == nil && p.txQueueLen == 0 {
 		return nil
 	}
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
 	}
-	if p.mac != "" && nic.Attrs().HardwareAddr.String() != p.mac {
-		mac, err := net.ParseMAC(p.mac)
-		if err != nil {
-			return fmt.Errorf("set the MAC address of %s: %w", p.nic, err)
-		}
+	if p.mac != nil && !slices.Equal(nic.Attrs().HardwareAddr, p.mac) {
 		// The change of the MAC address empties the neighbour table.
 		if p.misinformed, err = hostsThatAsked(pod, nic); err != nil {
 			return err
 		}
-		if err := pod.LinkSetHardwareAddr(nic, mac); err != nil {
-			return fmt.Errorf("set the MAC address of %s to %s, for podMACPrefix (interfaces of type %s may not support that): %w", p.nic, mac, nic.Type(), err)
+		if err := pod.LinkSetHardwareAddr(nic, p.mac); err != nil {
+			return fmt.Errorf("set the MAC address of %s to %s, for podMACPrefix (interfaces of type %s may not support that): %w", p.nic, p.mac, nic.Type(), err)
 		}
 	}
 	if p.txQueueLen > 0 && nic.Attrs().TxQLen != p.txQueueLen {
@@ -81,12 +73,7 @@ func (d *namespacePlan) apply(target *netnsHandle, now *netnsSnapshot, vethName 
 				return err
 			}
 		}
-		for _, s := range d.sysctls {
-			if err := s.set(); err != nil {
-				return err
-			}
-		}
-		return nil
+		return setSysctls(d.sysctls)
 	}); err != nil {
 		return err
 	}
@@ -96,8 +83,14 @@ func (d *namespacePlan) apply(target *netnsHandle, now *netnsSnapshot, vethName 
 		}
 	}
 	for _, a := range d.addresses {
-		if err := target.addAddress(now.link(a.dev), a.prefix); err != nil {
-			return err
+		addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(a.prefix)}
+		if a.prefix.Addr().Is6() {
+			addr.Flags = unix.IFA_F_NODAD
+		} else {
+			addr.Scope = unix.RT_SCOPE_LINK
+		}
+		if err := target.AddrReplace(now.link(a.dev).toNetlink(), addr); err != nil {
+			return fmt.Errorf("add the address %s to %s: %w", a.prefix.Addr(), a.dev, err)
 		}
 	}
 	return d.applyRouting(target, now)
@@ -106,44 +99,6 @@ func (d *namespacePlan) apply(target *netnsHandle, now *netnsSnapshot, vethName 
 // applyRouting adds the planned neighbours, routes and rules to a network namespace, and removes the stale
 // routes and neighbours. The parameter now is a current snapshot of that namespace.
 func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error {
-	for _, step := range []func(*netnsHandle, *netnsSnapshot) error{d.applyNeighbours, d.applyRoutes, d.applyRules, d.removeStaleRoutesAndNeighbours} {
-		if err := step(in, now); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// toNetlink returns a reference to the interface, for requests that change it.
-func (l *link) toNetlink() netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
-}
-
-// setLinkUp sets an interface up, if it was down in its snapshot.
-func (ns *netnsHandle) setLinkUp(l *link) error {
-	if !l.down {
-		return nil
-	}
-	if err := ns.LinkSetUp(l.toNetlink()); err != nil {
-		return fmt.Errorf("set %s up: %w", l.name, err)
-	}
-	return nil
-}
-
-func (ns *netnsHandle) addAddress(l *link, prefix netip.Prefix) error {
-	addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(prefix)}
-	if prefix.Addr().Is6() {
-		addr.Flags = unix.IFA_F_NODAD
-	} else {
-		addr.Scope = unix.RT_SCOPE_LINK
-	}
-	if err := ns.AddrReplace(l.toNetlink(), addr); err != nil {
-		return fmt.Errorf("add the address %s to %s: %w", prefix.Addr(), l.name, err)
-	}
-	return nil
-}
-
-func (d *namespacePlan) applyNeighbours(in *netnsHandle, now *netnsSnapshot) error {
 	for _, n := range d.neighbours {
 		if slices.Contains(now.neighbours, n) {
 			continue
@@ -156,24 +111,6 @@ func (d *namespacePlan) applyNeighbours(in *netnsHandle, now *netnsSnapshot) err
 			return fmt.Errorf("add the neighbour %s on %s: %w", n.addr, n.dev, err)
 		}
 	}
-	return nil
-}
-
-func (n neighbour) toNetlink(now *netnsSnapshot) (*netlink.Neigh, error) {
-	l := now.link(n.dev)
-	if l == nil {
-		return nil, fmt.Errorf("there is no interface %s", n.dev)
-	}
-	entry := &netlink.Neigh{LinkIndex: l.index, Family: familyOf(n.addr).toNetlink(), State: netlink.NUD_PERMANENT, IP: n.addr.AsSlice()}
-	if n.mac == "" {
-		return entry, nil
-	}
-	mac, err := net.ParseMAC(n.mac)
-	entry.HardwareAddr = mac
-	return entry, err
-}
-
-func (d *namespacePlan) applyRoutes(in *netnsHandle, now *netnsSnapshot) error {
 	for _, r := range d.routes {
 		if slices.ContainsFunc(now.routes, r.matches) {
 			continue
@@ -192,7 +129,45 @@ func (d *namespacePlan) applyRoutes(in *netnsHandle, now *netnsSnapshot) error {
 			return fmt.Errorf("add the route to %s through %s in table %d: %w", r.destination, r.dev, r.table, err)
 		}
 	}
+	for _, r := range d.rules {
+		if slices.ContainsFunc(now.rules, r.matches) {
+			continue
+		}
+		if err := in.RuleAdd(r.toNetlink()); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("add the rule %d for table %d: %w", r.priority, r.table, err)
+		}
+	}
+	return d.removeStaleRoutesAndNeighbours(in, now)
+}
+
+// toNetlink returns a reference to the interface, for requests that change it.
+func (l *link) toNetlink() netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
+}
+
+// setLinkUp sets an interface up, if it was down in its snapshot.
+func (ns *netnsHandle) setLinkUp(l *link) error {
+	if !l.down {
+		return nil
+	}
+	if err := ns.LinkSetUp(l.toNetlink()); err != nil {
+		return fmt.Errorf("set %s up: %w", l.name, err)
+	}
 	return nil
+}
+
+func (n neighbour) toNetlink(now *netnsSnapshot) (*netlink.Neigh, error) {
+	l := now.link(n.dev)
+	if l == nil {
+		return nil, fmt.Errorf("there is no interface %s", n.dev)
+	}
+	entry := &netlink.Neigh{LinkIndex: l.index, Family: familyOf(n.addr).toNetlink(), State: netlink.NUD_PERMANENT, IP: n.addr.AsSlice()}
+	if n.mac == "" {
+		return entry, nil
+	}
+	mac, err := net.ParseMAC(n.mac)
+	entry.HardwareAddr = mac
+	return entry, err
 }
 
 // matches reports whether an existing route satisfies the planned route r.
@@ -215,7 +190,7 @@ func (r route) toNetlink(now *netnsSnapshot) (*netlink.Route, error) {
 		return nil, fmt.Errorf("there is no interface %s", r.dev)
 	}
 	entry := &netlink.Route{
-		LinkIndex: l.index, Table: r.table, Dst: netipx.PrefixIPNet(r.destination), Scope: netlink.SCOPE_LINK, Src: toNetIP(r.source),
+		LinkIndex: l.index, Table: r.table, Dst: netipx.PrefixIPNet(r.destination), Scope: netlink.SCOPE_LINK, Src: r.source.AsSlice(),
 		Priority: r.metric, MTU: r.mtu, AdvMSS: r.advMSS, Protocol: netlink.RouteProtocol(r.protocol),
 	}
 	if r.gateway.IsValid() {
@@ -226,21 +201,6 @@ func (r route) toNetlink(now *netnsSnapshot) (*netlink.Route, error) {
 		r.viaBridge.addTo(entry, bridge.index)
 	}
 	return entry, nil
-}
-
-// toNetIP converts an address to a net.IP. The zero Addr becomes nil.
-func toNetIP(addr netip.Addr) net.IP { return addr.AsSlice() }
-
-func (d *namespacePlan) applyRules(in *netnsHandle, now *netnsSnapshot) error {
-	for _, r := range d.rules {
-		if slices.ContainsFunc(now.rules, r.matches) {
-			continue
-		}
-		if err := in.RuleAdd(r.toNetlink()); err != nil && !errors.Is(err, unix.EEXIST) {
-			return fmt.Errorf("add the rule %d for table %d: %w", r.priority, r.table, err)
-		}
-	}
-	return nil
 }
 
 // matches reports whether an existing rule equals the planned rule r, ignoring the protocol.
@@ -258,8 +218,7 @@ func (r routingRule) toNetlink() *netlink.Rule {
 	return entry
 }
 
-// removeStaleRoutesAndNeighbours deletes the stale routes and neighbours of the plan. An entry that is
-// already gone is no error.
+// removeStaleRoutesAndNeighbours succeeds for an entry that is already gone.
 func (d *namespacePlan) removeStaleRoutesAndNeighbours(in *netnsHandle, now *netnsSnapshot) error {
 	for _, r := range d.staleRoutes {
 		entry, err := r.toNetlink(now)

@@ -28,14 +28,6 @@ type bridgeHop struct {
 	gateway netip.Addr
 }
 
-// bridgeOf returns the Linux bridge of which an interface is a port, or nil.
-func (s *netnsSnapshot) bridgeOf(port *link) *link {
-	if master := s.linkByIndex(port.masterIndex); master != nil && master.kind == "bridge" {
-		return master
-	}
-	return nil
-}
-
 // bridgeHopFor returns the next hop through the bridge, or the zero value if routes of the family need none.
 func (p *interfacePlanner) bridgeHopFor(f ipFamily) bridgeHop {
 	if p.bridge == nil || p.bridge.down || f != ipv4 {

@@ -13,14 +13,13 @@ import (
 )
 
 // describeMissingConfig describes each part of the plan that is missing in the pod or on the node.
-func (p *interfacePlan) describeMissingConfig(node, pod *netnsHandle) ([]string, error) {
-	var all []string
+func (p *interfacePlan) describeMissingConfig(node, pod *netnsHandle) (all []string, err error) {
 	if p.pair != nil {
 		outer, inner, err := p.pair.findEnds(node, pod)
 		if err != nil {
 			return nil, err
 		}
-		if outer == nil || inner == nil || !areVethPeers(outer, inner) {
+		if !areVethPeers(outer, inner) {
 			// Without the pair, all its routes and neighbours are missing too.
 			return []string{fmt.Sprintf("the veth pair of %s on the node and %s", p.pair.hostName, podVethName)}, nil
 		}
@@ -47,38 +46,42 @@ func (p *interfacePlan) describeMissingConfig(node, pod *netnsHandle) ([]string,
 	for _, what := range slices.Concat(onNode, masquerade) {
 		all = append(all, what+" on the node")
 	}
-	err = p.appendMissingNICSettings(pod, &all)
-	return all, err
-}
 
-// appendMissingNICSettings compares the up flag, MAC address and queue length of the pod's interface with the
-// plan. It appends a description of each difference to missing.
-func (p *interfacePlan) appendMissingNICSettings(pod *netnsHandle, missing *[]string) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
-		return fmt.Errorf("find the interface %s: %w", p.nic, err)
+		return nil, fmt.Errorf("find the interface %s: %w", p.nic, err)
 	}
 	attrs := nic.Attrs()
 	if attrs.RawFlags&unix.IFF_UP == 0 {
-		*missing = append(*missing, "the state up of "+p.nic)
+		all = append(all, "the state up of "+p.nic)
 	}
-	if p.mac != "" && attrs.HardwareAddr.String() != p.mac {
-		*missing = append(*missing, fmt.Sprintf("the MAC address %s (it has %s)", p.mac, attrs.HardwareAddr))
+	if p.mac != nil && !slices.Equal(attrs.HardwareAddr, p.mac) {
+		all = append(all, fmt.Sprintf("the MAC address %s (it has %s)", p.mac, attrs.HardwareAddr))
 	}
 	if p.txQueueLen > 0 && attrs.TxQLen != p.txQueueLen {
-		*missing = append(*missing, fmt.Sprintf("a transmit queue of %d (it has %d)", p.txQueueLen, attrs.TxQLen))
+		all = append(all, fmt.Sprintf("a transmit queue of %d (it has %d)", p.txQueueLen, attrs.TxQLen))
 	}
-	return nil
+	return all, nil
 }
 
-// describeMissingConfig describes each planned sysctl, address, neighbour, route and rule that the namespace
-// lacks.
-func (d *namespacePlan) describeMissingConfig(in *netnsHandle) ([]string, error) {
+func (d *namespacePlan) describeMissingConfig(in *netnsHandle) (all []string, err error) {
 	now, err := in.readSnapshot()
 	if err != nil {
 		return nil, err
 	}
-	all, err := d.missingSysctls(in)
+	err = in.netns.Do(func(ns.NetNS) error {
+		for _, s := range d.sysctls {
+			value, err := kernel.Get(s.file)
+			switch {
+			case s.optional && errors.Is(err, fs.ErrNotExist):
+			case err != nil:
+				return err
+			case value != s.value:
+				all = append(all, fmt.Sprintf("net/%s = %s (it is %s)", s.file, s.value, value))
+			}
+		}
+		return nil
+	})
 	for _, a := range d.addresses {
 		l := now.link(a.dev)
 		present := l != nil && slices.ContainsFunc(l.addrs, func(existing interfaceAddress) bool { return existing.prefix == a.prefix })
@@ -110,23 +113,6 @@ func (d *namespacePlan) missingRouting(now *netnsSnapshot, routesMatch func(plan
 		}
 	}
 	return missing
-}
-
-func (d *namespacePlan) missingSysctls(in *netnsHandle) (missing []string, err error) {
-	err = in.netns.Do(func(ns.NetNS) error {
-		for _, s := range d.sysctls {
-			value, err := kernel.Get(s.file)
-			switch {
-			case s.optional && errors.Is(err, fs.ErrNotExist):
-			case err != nil:
-				return err
-			case value != s.value:
-				missing = append(missing, fmt.Sprintf("net/%s = %s (it is %s)", s.file, s.value, value))
-			}
-		}
-		return nil
-	})
-	return missing, err
 }
 
 // String describes the rule like `ip rule`.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -58,14 +59,11 @@ type policyRoute struct {
 // reads it. The plugin only mentions it in messages.
 const defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
 
-// These are the coordinator's modes. The mode that turns the plugin off has two spellings: "disabled" in the
-// CRD, and "disable" in Spiderpool's plugin.
 const (
-	modeAuto                       = "auto"
-	modeUnderlay                   = "underlay"
-	modeOverlay                    = "overlay"
-	modeDisabled                   = cni.ModeDisabled
-	modeDisabledSpiderpoolSpelling = "disable"
+	modeAuto     = "auto"
+	modeUnderlay = "underlay"
+	modeOverlay  = "overlay"
+	modeDisabled = cni.ModeDisabled
 )
 
 // These defaults apply if neither the network configuration nor the SpiderCoordinator sets a value.
@@ -75,7 +73,6 @@ const (
 	defaultVethMTU        = 1500
 )
 
-// These limits bound the values of the settings.
 const (
 	// minMTU is the smallest MTU of IPv4 (RFC 791, section 3.2), and minIPv6MTU the smallest of IPv6 (RFC 8200,
 	// section 5). maxMTU is the largest MTU of a veth pair in Linux.
@@ -97,16 +94,12 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 	if conf.Mode, err = parseMode(conf.Mode); err != nil {
 		return nil, err
 	}
-	if conf.Socket == "" {
-		conf.Socket = cni.DefaultSocket
-	}
+	conf.Socket = cmp.Or(conf.Socket, cni.DefaultSocket)
 	if !filepath.IsAbs(conf.Socket) {
 		return nil, configError(fmt.Sprintf("ipam_unix_socket_path %q is not an absolute path", conf.Socket),
 			"set the absolute path of the agent's socket, or omit the key for "+cni.DefaultSocket)
 	}
-	if conf.PodDefaultCniNIC == "" {
-		conf.PodDefaultCniNIC = defaultFirstNICName
-	}
+	conf.PodDefaultCniNIC = cmp.Or(conf.PodDefaultCniNIC, defaultFirstNICName)
 	if len(conf.PodDefaultCniNIC) > maxIfNameLen {
 		return nil, configError(fmt.Sprintf("podDefaultCniNic %q cannot be the name of an interface", conf.PodDefaultCniNIC), "use a name of up to 15 characters")
 	}
@@ -118,7 +111,7 @@ func parseMode(word string) (string, error) {
 	switch word {
 	case "", modeAuto, modeUnderlay, modeOverlay, modeDisabled:
 		return word, nil
-	case modeDisabledSpiderpoolSpelling:
+	case "disable": // This is the spelling of Spiderpool's plugin. The CRD has "disabled".
 		return modeDisabled, nil
 	}
 	return "", configError(fmt.Sprintf("the coordinator has no mode %q", word), "use auto, underlay, overlay or disabled")
@@ -169,16 +162,16 @@ type interfaceSettings struct {
 
 // mergeSettings returns the network's settings, with the cluster-wide values for the keys that it omits.
 func (c *networkConfig) mergeSettings(cluster *cni.Coordination) (*interfaceSettings, error) {
-	mode, err := parseMode(firstNonZero(c.Mode, cluster.Mode))
+	mode, err := parseMode(cmp.Or(c.Mode, cluster.Mode))
 	if err != nil {
 		return nil, err
 	}
 	s := &interfaceSettings{
 		agentSettings:       cluster,
 		mode:                mode,
-		tunePodRoutes:       *firstNonZero(firstNonZero(c.TunePodRoutes, cluster.TunePodRoutes), new(true)),
+		tunePodRoutes:       *cmp.Or(c.TunePodRoutes, cluster.TunePodRoutes, new(true)),
 		firstNIC:            c.PodDefaultCniNIC,
-		defaultRouteNIC:     firstNonZero(cluster.DefaultRouteInterface, firstNonZero(c.PodDefaultRouteNIC, cluster.PodDefaultRouteNIC)),
+		defaultRouteNIC:     cmp.Or(cluster.DefaultRouteInterface, c.PodDefaultRouteNIC, cluster.PodDefaultRouteNIC),
 		routeNICFromPod:     cluster.DefaultRouteInterface != "",
 		routeNICFromNetwork: c.PodDefaultRouteNIC != "",
 		expectedInterfaces:  cluster.Interfaces,
@@ -187,60 +180,40 @@ func (c *networkConfig) mergeSettings(cluster *cni.Coordination) (*interfaceSett
 		return nil, configError(fmt.Sprintf("%s cannot have the pod's default route", s.defaultRouteNIC),
 			"set podDefaultRouteNic or the pod's annotation "+defaultRouteAnnotation+" to an interface of one of the pod's networks, like eth0 or net1")
 	}
-	for _, step := range []func(*networkConfig, *cni.Coordination) error{s.setTableRPFilterAndQueueLen, s.setVethOptionsAndMACPrefix, s.setCIDRsRoutedViaNode, s.setPolicyRoutes} {
-		if err := step(c, cluster); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(s.setKernelSettings(c, cluster), s.setCIDRsRoutedViaNode(c, cluster), s.setPolicyRoutes(c, cluster)); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
 
-// firstNonZero returns a, or b if a is zero.
-func firstNonZero[T comparable](a, b T) T {
-	var zero T
-	if a != zero {
-		return a
-	}
-	return b
-}
-
-// setTableRPFilterAndQueueLen validates and sets hostTable, rpFilter and txQueueLen.
-func (s *interfaceSettings) setTableRPFilterAndQueueLen(c *networkConfig, cluster *cni.Coordination) error {
-	table := *firstNonZero(firstNonZero(c.HostRuleTable, cluster.HostRuleTable), new(int64(defaultHostRouteTable)))
+// setKernelSettings validates and sets the node's table and the settings of the pod's interfaces.
+func (s *interfaceSettings) setKernelSettings(c *networkConfig, cluster *cni.Coordination) (err error) {
+	table := *cmp.Or(c.HostRuleTable, cluster.HostRuleTable, new(int64(defaultHostRouteTable)))
 	reserved := table >= unix.RT_TABLE_DEFAULT && table <= unix.RT_TABLE_LOCAL
 	if table < 1 || table > maxRouteTableID || reserved {
 		return configError(fmt.Sprintf("hostRuleTable is %d", table), "use the number of a routing table that no other program on the nodes uses, like 500; the system uses 253 to 255")
 	}
-	filter := *firstNonZero(firstNonZero(c.PodRPFilter, cluster.PodRPFilter), new(int64(0)))
-	if filter > 2 {
-		return configError(fmt.Sprintf("podRPFilter is %d", filter), "use 0, 1 or 2 as for the kernel's rp_filter, or -1 to keep the pod's value")
+	rpFilter := *cmp.Or(c.PodRPFilter, cluster.PodRPFilter, new(int64(0)))
+	if rpFilter > 2 {
+		return configError(fmt.Sprintf("podRPFilter is %d", rpFilter), "use 0, 1 or 2 as for the kernel's rp_filter, or -1 to keep the pod's value")
 	}
-	queue := c.TxQueueLen
-	if queue == 0 && cluster.TxQueueLen != nil {
-		queue = *cluster.TxQueueLen
-	}
+	queue := cmp.Or(c.TxQueueLen, *cmp.Or(cluster.TxQueueLen, new(int64(0))))
 	if queue < 0 || queue > maxTxQueueLen {
 		return configError(fmt.Sprintf("txQueueLen is %d", queue), "use a number of packets, or 0 to keep the interface's value")
 	}
-	s.hostTable, s.rpFilter, s.txQueueLen = int(table), int(filter), int(queue)
-	return nil
-}
-
-// setVethOptionsAndMACPrefix validates and sets the MTU and IP address of the veth pair, and the MAC address
-// prefix.
-func (s *interfaceSettings) setVethOptionsAndMACPrefix(c *networkConfig, cluster *cni.Coordination) (err error) {
-	mtu := firstNonZero(c.VethMTU, *firstNonZero(cluster.VethMTU, new(int64(defaultVethMTU))))
+	mtu := cmp.Or(c.VethMTU, *cmp.Or(cluster.VethMTU, new(int64(defaultVethMTU))))
 	if mtu < minMTU || mtu > maxMTU {
 		return configError(fmt.Sprintf("vethMTU is %d", mtu), fmt.Sprintf("use a number of bytes from %d to %d, for IPv6 from %d", minMTU, maxMTU, minIPv6MTU))
 	}
-	s.vethMTU = int(mtu)
+	s.hostTable, s.rpFilter, s.txQueueLen, s.vethMTU = int(table), int(rpFilter), int(queue), int(mtu)
+
 	s.vethAddress = cluster.VethLinkAddress
 	if c.VethLinkAddress != "" {
 		if s.vethAddress, err = netip.ParseAddr(c.VethLinkAddress); err != nil || s.vethAddress.Zone() != "" {
 			return configError(fmt.Sprintf("vethLinkAddress %q is not an IP address", c.VethLinkAddress), "use an address without a prefix length, like 169.254.100.1, or omit it")
 		}
 	}
-	s.macPrefix, err = parseMACPrefix(firstNonZero(c.PodMACPrefix, cluster.PodMACPrefix))
+	s.macPrefix, err = parseMACPrefix(cmp.Or(c.PodMACPrefix, cluster.PodMACPrefix))
 	return err
 }
 
@@ -259,7 +232,6 @@ func parseMACPrefix(text string) ([]byte, error) {
 	return mac[:2], nil
 }
 
-// setCIDRsRoutedViaNode sets the networks that the pod reaches through its node.
 func (s *interfaceSettings) setCIDRsRoutedViaNode(c *networkConfig, cluster *cni.Coordination) error {
 	for _, list := range []struct {
 		key     string
@@ -295,7 +267,6 @@ func parseNetwork(text string) (netip.Prefix, bool) {
 	return prefix.Masked(), err == nil && !prefix.Addr().Is4In6()
 }
 
-// setPolicyRoutes sets the policy routes.
 func (s *interfaceSettings) setPolicyRoutes(c *networkConfig, cluster *cni.Coordination) error {
 	if c.PolicyRoutes == nil {
 		s.clusterRoutes = cluster.PolicyRoutes
@@ -318,7 +289,6 @@ func (s *interfaceSettings) setPolicyRoutes(c *networkConfig, cluster *cni.Coord
 	return nil
 }
 
-// configError returns the error of an invalid configuration.
 func configError(message, advice string) error {
 	return types.NewError(types.ErrInvalidNetworkConfig, message, advice)
 }

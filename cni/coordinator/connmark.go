@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,14 +36,9 @@ import (
 // ctDirectionReply is the kernel's IP_CT_DIR_REPLY.
 const ctDirectionReply = 1
 
-// replyMarkTableAndChains returns the pod's nftables table and chains that mark replies to the node, for one
-// IP family. The chains have no rules yet.
-func replyMarkTableAndChains(f ipFamily) (*nftables.Table, []*nftables.Chain) {
-	table := nftTableFor(f)
-	return table, []*nftables.Chain{
-		{Table: table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle},
-		{Table: table, Name: "output", Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityMangle},
-	}
+type replyMarkChain struct {
+	*nftables.Chain
+	rules []replyMarkRule
 }
 
 // replyMarkRule is an nftables rule that marks connections from the node, or their packets. The rule is recognized
@@ -54,53 +48,44 @@ type replyMarkRule struct {
 	exprs   []expr.Any
 }
 
-// replyMarkRules returns the nftables rules of the chain "prerouting" or "output" that mark connections from the
-// node and their packets.
-func replyMarkRules(chain string) []replyMarkRule {
-	if chain == "output" {
-		return []replyMarkRule{{"answers go back to the node", slices.Concat(
-			nftMatchEqual(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply}), matchReplyMark(), setReplyMark())}}
-	}
-	fromNode := nftMatchEqual(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, paddedIfName(podVethName))
-	return []replyMarkRule{
-		{"connections from the node", slices.Concat(fromNode, matchNewConnection(), []expr.Any{
-			&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(replyMark)},
-			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
-		})},
-		{"their packets", slices.Concat(fromNode, matchReplyMark(), setReplyMark())},
-	}
+// replyMarkChains returns the chains that are shown above.
+func replyMarkChains(table *nftables.Table) []replyMarkChain {
+	mark := binaryutil.NativeEndian.PutUint32(replyMark)
+	vethName := make([]byte, unix.IFNAMSIZ) // The kernel compares all bytes of the name.
+	copy(vethName, podVethName)
+
+	fromNode := nftMatchEqual(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, vethName)
+	isNew := nftMatchConnectionBit(expr.CtKeySTATE, expr.CtStateBitNEW)
+	isReply := nftMatchEqual(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply})
+	isMarked := nftMatchEqual(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, mark)
+	loadMark := &expr.Immediate{Register: 1, Data: mark}
+	markConnection := []expr.Any{loadMark, &expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}}
+	markPacket := []expr.Any{loadMark, &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}}
+
+	return []replyMarkChain{{
+		&nftables.Chain{Table: table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle},
+		[]replyMarkRule{
+			{"connections from the node", slices.Concat(fromNode, isNew, markConnection)},
+			{"their packets", slices.Concat(fromNode, isMarked, markPacket)},
+		},
+	}, {
+		&nftables.Chain{Table: table, Name: "output", Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityMangle},
+		[]replyMarkRule{{"answers go back to the node", slices.Concat(isReply, isMarked, markPacket)}},
+	}}
 }
 
 func nftMatchEqual(load expr.Any, value []byte) []expr.Any {
 	return []expr.Any{load, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value}}
 }
 
-func matchReplyMark() []expr.Any {
-	return nftMatchEqual(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, binaryutil.NativeEndian.PutUint32(replyMark))
-}
-
-func setReplyMark() []expr.Any {
-	return []expr.Any{
-		&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(replyMark)},
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
-	}
-}
-
-func matchNewConnection() []expr.Any {
+// nftMatchConnectionBit matches if a bit is set in the state or status of the packet's connection.
+func nftMatchConnectionBit(key expr.CtKey, bit uint32) []expr.Any {
 	zero := make([]byte, 4)
 	return []expr.Any{
-		&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binary.NativeEndian.AppendUint32(nil, expr.CtStateBitNEW), Xor: zero},
+		&expr.Ct{Key: key, Register: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(bit), Xor: zero},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: zero},
 	}
-}
-
-// paddedIfName returns an interface name as the kernel compares it, with all IFNAMSIZ
-// bytes.
-func paddedIfName(name string) []byte {
-	b := make([]byte, unix.IFNAMSIZ)
-	copy(b, name)
-	return b
 }
 
 // applyReplyMarkRules atomically replaces the pod's nftables rules that mark connections from the node and their
@@ -115,15 +100,15 @@ func applyReplyMarkRules(pod *netnsHandle, families []ipFamily) error {
 	}
 	defer conn.close()
 	for _, f := range families {
-		table, all := replyMarkTableAndChains(f)
+		table := nftTableFor(f)
 		if err := conn.deleteTableIfPresent(table); err != nil {
 			return err
 		}
 		conn.AddTable(table)
-		for _, chain := range all {
-			conn.AddChain(chain)
-			for _, r := range replyMarkRules(chain.Name) {
-				conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: r.exprs,
+		for _, chain := range replyMarkChains(table) {
+			conn.AddChain(chain.Chain)
+			for _, r := range chain.rules {
+				conn.AddRule(&nftables.Rule{Table: table, Chain: chain.Chain, Exprs: r.exprs,
 					UserData: userdata.AppendString(nil, userdata.TypeComment, r.comment)})
 			}
 		}
@@ -143,13 +128,13 @@ func missingReplyMarkRules(pod *netnsHandle, families []ipFamily) ([]string, err
 	defer conn.close()
 	var missing []string
 	for _, f := range families {
-		table, all := replyMarkTableAndChains(f)
-		for _, chain := range all {
-			rules, err := conn.GetRules(table, chain)
+		table := nftTableFor(f)
+		for _, chain := range replyMarkChains(table) {
+			rules, err := conn.GetRules(table, chain.Chain)
 			if err != nil && !errors.Is(err, unix.ENOENT) {
 				return nil, fmt.Errorf("list the rules of nftables: %w", err)
 			}
-			for _, wanted := range replyMarkRules(chain.Name) {
+			for _, wanted := range chain.rules {
 				if !slices.ContainsFunc(rules, func(r *nftables.Rule) bool {
 					comment, _ := userdata.GetString(r.UserData, userdata.TypeComment)
 					return comment == wanted.comment

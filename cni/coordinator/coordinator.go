@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/cni/internal/announce"
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
@@ -60,33 +62,27 @@ func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*networ
 	if err := conf.parsePrevResult(verb); err != nil || conf.Mode == modeDisabled {
 		return conf, nil, err
 	}
-	s, err := conf.fetchSettings(ctx, args)
+	attachment := cni.Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
+	if attachment.Pod, err = cni.ParsePod(args.Args); err != nil {
+		return nil, nil, err
+	}
+	agent := &cni.Client{Socket: conf.Socket, Patience: cni.AddPatience}
+	cluster, err := agent.Coordination(ctx, cni.CoordinationRequest{Attachment: attachment, Mode: conf.Mode})
+	if err != nil {
+		return nil, nil, cni.Printable(err, Failed)
+	}
+	s, err := conf.mergeSettings(cluster)
 	if err != nil || s.mode == modeDisabled {
 		return conf, nil, err
 	}
 	return conf, s, nil
 }
 
-// fetchSettings fetches the cluster-wide settings from the agent, and merges them with the network's.
-func (c *networkConfig) fetchSettings(ctx context.Context, args *skel.CmdArgs) (*interfaceSettings, error) {
-	attachment := cni.Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
-	var err error
-	if attachment.Pod, err = cni.ParsePod(args.Args); err != nil {
-		return nil, err
-	}
-	client := &cni.Client{Socket: c.Socket, Patience: cni.AddPatience}
-	cluster, err := client.Coordination(ctx, cni.CoordinationRequest{Attachment: attachment, Mode: c.Mode})
-	if err != nil {
-		return nil, cni.Printable(err, Failed)
-	}
-	return c.mergeSettings(cluster)
-}
-
 // connectPodToNode connects the pod's interface with the node, and returns the result to print.
 func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettings, args *skel.CmdArgs) (types.Result, error) {
-	result, err := current.NewResultFromResult(c.PrevResult)
+	r, err := c.newPlanInput(s, args.ContainerID, args.IfName)
 	if err != nil {
-		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
+		return nil, err
 	}
 	node, pod, err := openNodeAndPod(args.Netns)
 	if err != nil {
@@ -94,26 +90,30 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	}
 	defer node.close()
 	defer pod.close()
-	if err := setLinkUpIfExists(pod, args.IfName); err != nil {
+	nic, err := linkByNameOrNil(pod, args.IfName)
+	if nic != nil { // The planner reports a missing interface.
+		err = pod.setLinkUp(new(linkFromNetlink(nic)))
+	}
+	if err != nil {
 		return nil, err
 	}
-	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
 	p, err := c.planAndApply(&r, args.StdinData, node, pod)
 	if err != nil {
 		return nil, err
 	}
-	if err := announceAddresses(ctx, args, r.pod.link(args.IfName), result, p.misinformed); err != nil {
+	// Each address of the interface is announced, whichever IPAM has assigned it.
+	if err := announce.Addresses(ctx, args, r.pod.link(args.IfName).globalIPs(), r.result, p.misinformed); err != nil {
 		return nil, err
 	}
-	if p.mac == "" {
+	if p.mac == nil {
 		return c.PrevResult, nil
 	}
-	for _, i := range result.Interfaces {
+	for _, i := range r.result.Interfaces {
 		if i.Name == args.IfName && i.Sandbox != "" {
-			i.Mac = p.mac
+			i.Mac = p.mac.String()
 		}
 	}
-	return result, nil
+	return r.result, nil
 }
 
 // planAndApply plans the configuration of an interface and applies it. ADDs of different pods run side by side under
@@ -132,17 +132,21 @@ func (c *networkConfig) planAndApply(r *planInput, stdin []byte, node, pod *netn
 		defer netns.Unlock(pod.netns)
 	}
 	defer netns.Unlock(node.netns)
-	p, err := r.lockNodeAndPlan(netns.LockShared, node, pod)
-	if err != nil {
-		return nil, err
-	}
-	hasTables := hasMasqueradeTables(conn, p.node.routes)
-	if !hasTables {
-		// The node may change while the ADD waits for the exclusive lock, so the ADD plans again.
-		if p, err = r.lockNodeAndPlan(netns.Lock, node, pod); err != nil {
+	var p *interfacePlan
+	var hasTables bool
+	// The node may change while an ADD that misses a table waits for the exclusive lock, so that ADD plans again.
+	for _, lock := range []func(ns.NetNS) error{netns.LockShared, netns.Lock} {
+		if err := lock(node.netns); err != nil {
 			return nil, err
 		}
-		hasTables = hasMasqueradeTables(conn, p.node.routes)
+		planner, err := r.readSnapshotsAndPlan(node, pod)
+		if err != nil {
+			return nil, err
+		}
+		p = planner.plan
+		if hasTables = hasMasqueradeTables(conn, p.node.routes); hasTables {
+			break
+		}
 	}
 	if err := p.apply(node, pod, r.node, r.pod); err != nil {
 		return nil, err
@@ -156,74 +160,46 @@ func (c *networkConfig) planAndApply(r *planInput, stdin []byte, node, pod *netn
 	return p, node.masqueradePod(conn, &netnsSnapshot{links: r.node.links, routes: p.node.routes})
 }
 
-// lockNodeAndPlan takes the node's lock by calling lock, and returns the plan of an interface.
-func (r *planInput) lockNodeAndPlan(lock func(ns.NetNS) error, node, pod *netnsHandle) (*interfacePlan, error) {
-	if err := lock(node.netns); err != nil {
-		return nil, err
-	}
-	return r.readSnapshotsAndPlan(node, pod)
-}
-
 // newPlanInput returns the input for planning an interface. The caller adds the snapshots of the pod's and the
 // node's network namespace.
-func (c *networkConfig) newPlanInput(s *interfaceSettings, container, ifName string, result *current.Result) planInput {
-	r := planInput{interfaceSettings: s, containerID: container, network: c.Name, ifName: ifName}
-	r.routeGateways, r.addressGateways = gatewaysFromResult(result, ifName)
+func (c *networkConfig) newPlanInput(s *interfaceSettings, container, ifName string) (planInput, error) {
+	result, err := current.NewResultFromResult(c.PrevResult)
+	if err != nil {
+		return planInput{}, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
+	}
+	r := planInput{
+		interfaceSettings: s, containerID: container, network: c.Name, ifName: ifName, result: result,
+		routeGateways: make(map[ipFamily]netip.Addr), addressGateways: make(map[ipFamily]netip.Addr),
+	}
+	for ip := range announce.ConfigurationsOf(result, ifName) {
+		if gateway := addrFromNetIP(ip.Gateway); gateway.IsValid() && !r.addressGateways[familyOf(gateway)].IsValid() {
+			r.addressGateways[familyOf(gateway)] = gateway
+		}
+	}
+	for _, route := range result.Routes {
+		if to, ok := netipx.FromStdIPNet(&route.Dst); ok && to.Bits() == 0 {
+			f := familyOf(to.Addr())
+			r.routeGateways[f] = cmp.Or(addrFromNetIP(route.GW), r.addressGateways[f])
+		}
+	}
 	for _, gateway := range s.agentSettings.WithheldGateways {
 		if _, hasDefaultRoute := r.routeGateways[familyOf(gateway)]; !hasDefaultRoute {
 			r.routeGateways[familyOf(gateway)] = gateway
 		}
 	}
-	return r
+	return r, nil
 }
 
-// readSnapshotsAndPlan reads the state of both namespaces and returns the plan of an interface.
-func (r *planInput) readSnapshotsAndPlan(node, pod *netnsHandle) (p *interfacePlan, err error) {
+func (r *planInput) readSnapshotsAndPlan(node, pod *netnsHandle) (_ *interfacePlanner, err error) {
 	if r.pod, err = pod.readSnapshotWithoutNeighbours(); err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
 	if r.node, err = node.readSnapshotForPod(hostVethName(r.containerID), r.pod.link(r.firstNIC), r.pod.link(r.ifName)); err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
-	return newPlan(*r)
+	return newPlanner(*r)
 }
 
-// gatewaysFromResult returns an interface's gateways in a CNI result, by IP family. The map ofDefaultRoutes
-// holds the gateways of the default routes. The map ofAddresses holds the gateways listed with the addresses.
-func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes, ofAddresses map[ipFamily]netip.Addr) {
-	ofDefaultRoutes, ofAddresses = make(map[ipFamily]netip.Addr), make(map[ipFamily]netip.Addr)
-	for _, ip := range result.IPs {
-		if i := ip.Interface; i != nil {
-			inRange := *i >= 0 && *i < len(result.Interfaces)
-			if !inRange || result.Interfaces[*i].Name != ifName {
-				continue
-			}
-		}
-		if gateway := addrFromNetIP(ip.Gateway); gateway.IsValid() && !ofAddresses[familyOf(gateway)].IsValid() {
-			ofAddresses[familyOf(gateway)] = gateway
-		}
-	}
-	for _, r := range result.Routes {
-		to, ok := netipx.FromStdIPNet(&r.Dst)
-		if !ok || to.Bits() != 0 {
-			continue
-		}
-		f := familyOf(to.Addr())
-		ofDefaultRoutes[f] = firstNonZero(addrFromNetIP(r.GW), ofAddresses[f])
-	}
-	return ofDefaultRoutes, ofAddresses
-}
-
-// setLinkUpIfExists sets the pod's interface up, unless it is missing.
-func setLinkUpIfExists(pod *netnsHandle, ifName string) error {
-	l, err := linkByNameOrNil(pod, ifName)
-	if err != nil || l == nil {
-		return err // newPlan reports a missing interface.
-	}
-	return pod.setLinkUp(new(linkFromNetlink(l)))
-}
-
-// openNodeAndPod opens the node's and the pod's namespaces.
 func openNodeAndPod(path string) (node, pod *netnsHandle, err error) {
 	if node, err = openNode(); err != nil {
 		return nil, nil, err
@@ -256,9 +232,9 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 }
 
 func (c *networkConfig) describeMissingConfig(s *interfaceSettings, args *skel.CmdArgs) ([]string, error) {
-	result, err := current.NewResultFromResult(c.PrevResult)
+	r, err := c.newPlanInput(s, args.ContainerID, args.IfName)
 	if err != nil {
-		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
+		return nil, err
 	}
 	node, pod, err := openNodeAndPod(args.Netns)
 	if err != nil {
@@ -266,12 +242,11 @@ func (c *networkConfig) describeMissingConfig(s *interfaceSettings, args *skel.C
 	}
 	defer node.close()
 	defer pod.close()
-	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
 	p, err := r.readSnapshotsAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
-	return p.describeMissingConfig(node, pod)
+	return p.plan.describeMissingConfig(node, pod)
 }
 
 // Del implements DEL (CNI spec, section 2). It removes the configuration of an
@@ -288,7 +263,7 @@ func Del(args *skel.CmdArgs) error {
 		// A DEL has to clean up even if the configuration is no longer valid.
 		conf = &networkConfig{PodDefaultCniNIC: defaultFirstNICName, Socket: cni.DefaultSocket}
 	}
-	removeRequestFiles(listRequestFiles(RequestsDir(conf.Socket), func(f requestFile) bool { return f.containerID == args.ContainerID && f.ifName == args.IfName }))
+	removeRequestFiles(RequestsDir(conf.Socket), func(f requestFile) bool { return f.containerID == args.ContainerID && f.ifName == args.IfName })
 	ctx, cancel := context.WithTimeout(context.Background(), cni.AddTimeout)
 	defer cancel()
 	return toCNIError(errors.Join(conf.runPortmap(ctx, "DEL", nil), conf.removeConfigFromNode(args)))

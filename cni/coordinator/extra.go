@@ -39,8 +39,7 @@ func addressesAddedInsidePod(r *planInput, pod, node *netnsSnapshot) (added []ne
 	if nic == nil {
 		return nil // A process in the pod has removed the interface.
 	}
-	for _, a := range nic.globalAddrs() {
-		addr := a.prefix.Addr()
+	for _, addr := range nic.globalIPs() {
 		inSubnet := slices.ContainsFunc(nic.addrs, func(own interfaceAddress) bool {
 			return slices.Contains(r.running.addrs, own.prefix.Addr()) && own.prefix.Contains(addr)
 		})
@@ -91,9 +90,8 @@ func (s *netnsSnapshot) linkForSubnetOf(addr netip.Addr) *link {
 	})
 }
 
-// hasPodRouteFor reports whether the node has a route of the coordinator that leads addr to a pod.
 func (s *netnsSnapshot) hasPodRouteFor(addr netip.Addr) bool {
-	return slices.ContainsFunc(s.podRoutes(), func(r route) bool { return r.destination.Addr() == addr })
+	return slices.ContainsFunc(s.routes, func(r route) bool { return r.isToPod() && r.destination.Addr() == addr })
 }
 
 // isGateway reports whether addr is the gateway of any route.
@@ -101,7 +99,6 @@ func (s *netnsSnapshot) isGateway(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.routes, func(r route) bool { return r.gateway == addr })
 }
 
-// hasAddress reports whether any interface has the address.
 func (s *netnsSnapshot) hasAddress(addr netip.Addr) bool {
 	return s.findLink(func(l *link) bool {
 		return slices.ContainsFunc(l.addrs, func(a interfaceAddress) bool { return a.prefix.Addr() == addr })

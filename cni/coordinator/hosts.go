@@ -8,12 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// containerLinkNamePrefixes returns the name prefixes of node interfaces whose addresses pods normally do not use:
-// bridges and veth ends of other container networks.
-func containerLinkNamePrefixes() []string {
-	return []string{"docker", "cbr", "dummy", "virbr", "lxcbr", "veth", "cali", "flannel", "kube-ipvs", "cni", "vx-submariner", "cilium", "eni", "azv", "gke"}
-}
-
 // nodeAddressesPodNeeds returns the node's addresses to which a pod needs routes, by IP family. First come the
 // source addresses that the node's main table selects for connections to the pod. Next come the addresses of
 // the node's own interfaces and of the pod's veth peer nodeDev, whose addresses the kernel prefers. Last come
@@ -30,8 +24,7 @@ func nodeAddressesPodNeeds(node *netnsSnapshot, nodeDev string, pod []interfaceA
 		add(sourceAddressFor(node, nodeDev, a.prefix.Addr()))
 	}
 	for _, announced := range []bool{false, true} {
-		for i := range node.links {
-			l := &node.links[i]
+		for _, l := range node.links {
 			if (l.name != nodeDev && l.isLoopbackOrContainerLink()) != announced {
 				continue
 			}
@@ -45,10 +38,11 @@ func nodeAddressesPodNeeds(node *netnsSnapshot, nodeDev string, pod []interfaceA
 	return hosts
 }
 
-// isLoopbackOrContainerLink reports whether an interface of the node is lo or belongs to another container
-// network.
+// isLoopbackOrContainerLink reports whether an interface of the node is lo, or a bridge or veth end of another
+// container network. Pods normally do not use the addresses of these.
 func (l *link) isLoopbackOrContainerLink() bool {
-	return l.name == "lo" || slices.ContainsFunc(containerLinkNamePrefixes(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
+	prefixes := []string{"docker", "cbr", "dummy", "virbr", "lxcbr", "veth", "cali", "flannel", "kube-ipvs", "cni", "vx-submariner", "cilium", "eni", "azv", "gke"}
+	return l.name == "lo" || slices.ContainsFunc(prefixes, func(begin string) bool { return strings.HasPrefix(l.name, begin) })
 }
 
 // sourceAddressFor returns the source address that the node's main routing table selects for connections to a

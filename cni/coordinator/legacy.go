@@ -108,7 +108,6 @@ func (e *podWithoutSavedRequests) findVethPair(nsid int) bool {
 	return false
 }
 
-// hasRouteToNode reports whether the pod has a route to an address of its node.
 func (e *podWithoutSavedRequests) hasRouteToNode(f ipFamily) bool {
 	return slices.ContainsFunc(e.pod.routesOf(unix.RT_TABLE_MAIN, e.podEnd.name, f), func(r route) bool {
 		return r.protocol == coordinatorRouteProtocol && r.destination.IsSingleIP() && !r.gateway.IsValid()
@@ -147,18 +146,15 @@ func (e *podWithoutSavedRequests) addClusterCIDRs(s *interfaceSettings, cluster 
 // addresses, and a rule or route of the coordinator in the pod has that address as its source.
 func (e *podWithoutSavedRequests) addressesConnectedToNode(nic *link) (addrs []netip.Addr) {
 	connected := false
-	for _, a := range nic.globalAddrs() {
-		addr := a.prefix.Addr()
-		routed := slices.Contains(e.routedAddrs, addr) ||
-			slices.ContainsFunc(e.node.neighbours, func(n neighbour) bool { return n == neighbour{e.nodeEnd.name, addr, e.podEnd.mac, true} })
+	for _, addr := range nic.globalIPs() {
+		routed := slices.Contains(e.routedAddrs, addr) || slices.Contains(e.node.neighbours, neighbour{e.nodeEnd.name, addr, e.podEnd.mac, true})
 		assigned := slices.Contains(e.assignedAddrs, addr)
 		if routed || assigned {
 			addrs = append(addrs, addr)
 		}
-		if assigned && !connected {
-			connected = e.routingUsesSourceAddr(addr)
+		if routed || (assigned && e.routingUsesSourceAddr(addr)) {
+			connected = true
 		}
-		connected = connected || routed
 	}
 	if !connected || nic == e.podEnd {
 		return nil

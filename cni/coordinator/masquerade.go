@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
@@ -45,9 +44,7 @@ const (
 	masqueradedPodsSetName = "pods"
 	markingPodsSetName     = "marking"
 	masqueradeChainName    = "postrouting"
-)
 
-const (
 	// ctStatusDNAT is the kernel's IPS_DST_NAT.
 	ctStatusDNAT = 1 << 5
 	// masqueradePriority makes the chain run after the usual source NAT chains (srcnat, priority 100).
@@ -63,12 +60,10 @@ func headerAddressLayout(f ipFamily) (source, destination, length uint32, keyTyp
 	return 8, 24, 16, nftables.TypeIP6Addr
 }
 
-// routedPodAddrs returns the pod addresses of one IP family that the node reaches through routes of the
-// coordinator. The result is sorted.
-func routedPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
-	var addrs []netip.Addr
-	for _, r := range node.routes {
-		if r.protocol == coordinatorRouteProtocol && r.table != unix.RT_TABLE_MAIN && r.family() == f && r.destination.IsSingleIP() {
+// routedPodAddrs returns the sorted pod addresses of one IP family to which the coordinator's routes lead.
+func routedPodAddrs(routes []route, f ipFamily) (addrs []netip.Addr) {
+	for _, r := range routes {
+		if r.isToPod() && r.family() == f {
 			addrs = append(addrs, r.destination.Addr())
 		}
 	}
@@ -79,10 +74,10 @@ func routedPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
 // markingPodAddrs returns the routed pod addresses of one IP family that are behind a veth pair of the
 // coordinator. The result is sorted.
 func markingPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
-	return routedPodAddrs(&netnsSnapshot{routes: slices.DeleteFunc(node.podRoutes(), func(r route) bool {
+	return routedPodAddrs(slices.DeleteFunc(node.podRoutes(), func(r route) bool {
 		dev := node.link(r.dev)
 		return dev == nil || !strings.HasPrefix(dev.alias, vethAliasPrefix)
-	})}, f)
+	}), f)
 }
 
 // syncMasquerade updates the node's nftables sets of pod addresses to match its routes, and reports whether
@@ -94,7 +89,7 @@ func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err er
 	}
 	defer conn.close()
 	for _, f := range ipFamilies() {
-		wanted, marking := routedPodAddrs(node, f), markingPodAddrs(node, f)
+		wanted, marking := routedPodAddrs(node.routes, f), markingPodAddrs(node, f)
 		existing, err := listAddrsInSet(conn, f, masqueradedPodsSetName)
 		if err != nil {
 			return false, err
@@ -111,10 +106,7 @@ func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err er
 			return false, err
 		}
 	}
-	if !changed {
-		return false, nil
-	}
-	return true, conn.commit()
+	return changed, conn.commit()
 }
 
 // listAddrsInSet returns the sorted pod addresses in a set of the node's nftables table for an IP family. It
@@ -132,7 +124,6 @@ func hasMasqueradeChain(conn *nftConn, f ipFamily) bool {
 	return err == nil && len(rules) == len(podLinkNamePrefixes())+2
 }
 
-// podSet returns one of the two sets of pod addresses in the node's table for an IP family.
 func podSet(f ipFamily, name string) *nftables.Set {
 	_, _, _, keyType := headerAddressLayout(f)
 	return &nftables.Set{Table: nftTableFor(f), Name: name, KeyType: keyType}
@@ -141,7 +132,7 @@ func podSet(f ipFamily, name string) *nftables.Set {
 // hasMasqueradeTables reports whether the node has a whole nftables table for each IP family of its routes to a pod.
 func hasMasqueradeTables(conn *nftConn, toPod []route) bool {
 	for _, f := range ipFamilies() {
-		if len(routedPodAddrs(&netnsSnapshot{routes: toPod}, f)) == 0 {
+		if len(routedPodAddrs(toPod, f)) == 0 {
 			continue
 		}
 		// The table of an earlier release has the same number of rules, but lacks this set.
@@ -156,7 +147,7 @@ func hasMasqueradeTables(conn *nftConn, toPod []route) bool {
 // routes to that pod, and their interface. The caller holds the node's lock, which may be shared.
 func (ns *netnsHandle) masqueradePod(conn *nftConn, toPod *netnsSnapshot) error {
 	for _, f := range ipFamilies() {
-		if err := queuePodAddrs(conn, f, routedPodAddrs(toPod, f), markingPodAddrs(toPod, f)); err != nil {
+		if err := queuePodAddrs(conn, f, routedPodAddrs(toPod.routes, f), markingPodAddrs(toPod, f)); err != nil {
 			return fmt.Errorf("list the pod in nftables: %w", err)
 		}
 	}
@@ -200,31 +191,27 @@ func (ns *netnsHandle) commitOrRebuildMasquerade(conn *nftConn) error {
 // last address. The snapshot holds all routes of the coordinator. The caller holds the node's exclusive lock.
 func (ns *netnsHandle) pruneMasquerade(conn *nftConn, node *netnsSnapshot) error {
 	for _, f := range ipFamilies() {
-		if err := queueUnroutedAddrsRemoval(conn, f, routedPodAddrs(node, f)); err != nil {
-			return err
+		routed := routedPodAddrs(node.routes, f)
+		if len(routed) == 0 {
+			if err := conn.deleteTableIfPresent(nftTableFor(f)); err != nil {
+				return err
+			}
+			continue
+		}
+		for _, set := range []*nftables.Set{podSet(f, masqueradedPodsSetName), podSet(f, markingPodsSetName)} {
+			listed, err := conn.listElements(set)
+			if err != nil {
+				return err
+			}
+			if err := conn.deleteElements(set, slices.DeleteFunc(listed, func(a netip.Addr) bool {
+				_, isRouted := slices.BinarySearchFunc(routed, a, netip.Addr.Compare)
+				return isRouted
+			})); err != nil {
+				return fmt.Errorf("remove a pod from nftables: %w", err)
+			}
 		}
 	}
 	return ns.commitOrRebuildMasquerade(conn)
-}
-
-// queueUnroutedAddrsRemoval queues the changes of pruneMasquerade for one IP family. routed is sorted.
-func queueUnroutedAddrsRemoval(conn *nftConn, f ipFamily, routed []netip.Addr) error {
-	if len(routed) == 0 {
-		return conn.deleteTableIfPresent(nftTableFor(f))
-	}
-	for _, set := range []*nftables.Set{podSet(f, masqueradedPodsSetName), podSet(f, markingPodsSetName)} {
-		listed, err := conn.listElements(set)
-		if err != nil {
-			return err
-		}
-		if err := conn.deleteElements(set, slices.DeleteFunc(listed, func(a netip.Addr) bool {
-			_, isRouted := slices.BinarySearchFunc(routed, a, netip.Addr.Compare)
-			return isRouted
-		})); err != nil {
-			return fmt.Errorf("remove a pod from nftables: %w", err)
-		}
-	}
-	return nil
 }
 
 // replaceMasqueradeTable rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
@@ -240,9 +227,8 @@ func replaceMasqueradeTable(conn *nftConn, f ipFamily, addrs, marking []netip.Ad
 	if err := errors.Join(conn.AddSet(pods, toSetElements(addrs)), conn.AddSet(markingPods, toSetElements(marking))); err != nil {
 		return fmt.Errorf("list the pods in nftables: %w", err)
 	}
-	priority := nftables.ChainPriority(masqueradePriority)
 	chain := conn.AddChain(&nftables.Chain{
-		Table: table, Name: masqueradeChainName, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority,
+		Table: table, Name: masqueradeChainName, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityRef(masqueradePriority),
 	})
 	add := func(exprs ...expr.Any) { conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: exprs}) }
 	masqueradeUnlessTo := func(exempt *nftables.Set) []expr.Any {
@@ -254,16 +240,10 @@ func replaceMasqueradeTable(conn *nftConn, f ipFamily, addrs, marking []netip.Ad
 			&expr.Masq{},
 		}
 	}
-	zero := make([]byte, 4)
-	add(append([]expr.Any{
-		&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(ctStatusDNAT), Xor: zero},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: zero},
-	}, masqueradeUnlessTo(markingPods)...)...)
+	add(append(nftMatchConnectionBit(expr.CtKeySTATUS, ctStatusDNAT), masqueradeUnlessTo(markingPods)...)...)
 	for _, prefix := range podLinkNamePrefixes() {
-		add(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)},
-			&expr.Verdict{Kind: expr.VerdictReturn})
+		toLocalPod := nftMatchEqual(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, []byte(prefix))
+		add(append(toLocalPod, &expr.Verdict{Kind: expr.VerdictReturn})...)
 	}
 	add(masqueradeUnlessTo(pods)...)
 	return nil
@@ -296,7 +276,7 @@ func (d *namespacePlan) describeUnmasqueradedPodAddrs(node *netnsHandle) ([]stri
 		if err != nil {
 			return nil, err
 		}
-		for _, addr := range routedPodAddrs(&netnsSnapshot{routes: d.routes}, f) {
+		for _, addr := range routedPodAddrs(d.routes, f) {
 			if !slices.Contains(existing, addr) {
 				missing = append(missing, fmt.Sprintf("%s in the set %s of nftables' table %s", addr, masqueradedPodsSetName, nftTableName))
 			}

@@ -22,26 +22,16 @@ type netnsHandle struct {
 }
 
 // openNode opens the namespace of the calling thread.
-func openNode() (*netnsHandle, error) {
-	node, err := ns.GetCurrentNS()
+func openNode() (*netnsHandle, error) { return newHandle(ns.GetCurrentNS()) }
+
+// openPod opens the namespace at a path. The error wraps fs.ErrNotExist if there is none.
+func openPod(path string) (*netnsHandle, error) { return newHandle(netns.Open(path)) }
+
+// newHandle takes the results of opening a namespace, and opens a netlink socket in it or else closes it.
+func newHandle(in ns.NetNS, err error) (*netnsHandle, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newNamespace(node)
-}
-
-// openPod opens the namespace at a path. The error wraps fs.ErrNotExist if
-// there is none.
-func openPod(path string) (*netnsHandle, error) {
-	pod, err := netns.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	return newNamespace(pod)
-}
-
-// newNamespace opens a netlink socket in an open network namespace. On failure, it closes the namespace.
-func newNamespace(in ns.NetNS) (*netnsHandle, error) {
 	handle, err := netns.Netlink(in)
 	if err != nil {
 		in.Close()
@@ -62,25 +52,43 @@ func (ns *netnsHandle) close() {
 	ns.netns.Close()
 }
 
-// readSnapshot returns the links, routes, rules and neighbours of the namespace.
 func (ns *netnsHandle) readSnapshot() (*netnsSnapshot, error) {
 	s, err := ns.readSnapshotWithoutNeighbours()
 	if err != nil {
 		return nil, err
 	}
-	return s, ns.readNeighbours(s)
+	for _, f := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
+		all, err := netns.Dump(func() ([]netlink.Neigh, error) { return ns.NeighList(0, f) })
+		if err != nil {
+			return nil, fmt.Errorf("list the neighbours: %w", err)
+		}
+		for _, n := range all {
+			if addr := addrFromNetIP(n.IP); addr.IsValid() && n.State != unix.NUD_NOARP {
+				if n.State&(unix.NUD_FAILED|unix.NUD_INCOMPLETE) != 0 {
+					s.unresolved = append(s.unresolved, addr)
+				}
+				s.neighbours = append(s.neighbours, neighbour{s.linkName(n.LinkIndex), addr, n.HardwareAddr.String(), n.State&unix.NUD_PERMANENT != 0})
+			}
+		}
+	}
+	return s, nil
 }
 
-// readSnapshotWithoutNeighbours returns the links, routes and rules of the namespace. The kernel keeps the
-// neighbours of all namespaces in one table, so even a pod's neighbours cost more to list with every other pod.
+// readSnapshotWithoutNeighbours returns the links, unicast routes and rules of the namespace. The kernel keeps
+// the neighbours of all namespaces in one table, so even a pod's neighbours cost more to list with every other pod.
 func (ns *netnsHandle) readSnapshotWithoutNeighbours() (*netnsSnapshot, error) {
 	s := &netnsSnapshot{}
 	if err := ns.readLinks(s); err != nil {
 		return nil, err
 	}
-	if err := ns.readRoutes(s); err != nil {
-		return nil, err
+	routes, err := netns.Dump(func() ([]netlink.Route, error) {
+		return ns.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC, Type: unix.RTN_UNICAST},
+			netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the routes: %w", err)
 	}
+	s.addRoutes(routes, s.linkName)
 	return s, ns.readRules(s)
 }
 
@@ -132,19 +140,6 @@ func (l *link) addAddress(a netlink.Addr) {
 	}
 }
 
-// readRoutes reads the unicast routes (RTN_UNICAST) of all tables except local.
-func (ns *netnsHandle) readRoutes(s *netnsSnapshot) error {
-	all, err := netns.Dump(func() ([]netlink.Route, error) {
-		return ns.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC, Type: unix.RTN_UNICAST},
-			netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
-	})
-	if err != nil {
-		return fmt.Errorf("list the routes: %w", err)
-	}
-	s.addRoutes(all, s.linkName)
-	return nil
-}
-
 // addRoutes adds routes to the snapshot, except routes of the table local. nameOf resolves an interface index.
 func (s *netnsSnapshot) addRoutes(all []netlink.Route, nameOf func(int) string) {
 	for _, r := range all {
@@ -176,14 +171,8 @@ func (ns *netnsHandle) readRules(s *netnsSnapshot) error {
 		if r.Family != netlink.FAMILY_V4 && r.Family != netlink.FAMILY_V6 {
 			continue // The rule is for multicast routing.
 		}
-		one := routingRule{family: ipv4, priority: r.Priority, mark: r.Mark, table: r.Table, protocol: int(r.Protocol)}
-		if r.Family == netlink.FAMILY_V6 {
-			one.family = ipv6
-		}
-		one.from = one.family.defaultPrefix()
-		if from, ok := netipx.FromStdIPNet(ipNetOrEmpty(r.Src)); ok {
-			one.from = from
-		}
+		f := familyFromNetlink(r.Family)
+		one := routingRule{family: f, priority: r.Priority, from: f.prefixOrDefault(r.Src), mark: r.Mark, table: r.Table, protocol: int(r.Protocol)}
 		partialMask := r.Mask != nil && *r.Mask != ^uint32(0)
 		one.hasOtherSelectors = r.Dst != nil || r.Invert || r.Tos != 0 || r.IifName != "" || r.OifName != "" || r.Goto >= 0 || r.IPProto != 0 ||
 			r.Dport != nil || r.Sport != nil || r.UIDRange != nil || r.SuppressIfgroup >= 0 || r.SuppressPrefixlen >= 0 || r.TunID != 0 ||
@@ -193,40 +182,26 @@ func (ns *netnsHandle) readRules(s *netnsSnapshot) error {
 	return nil
 }
 
-func (ns *netnsHandle) readNeighbours(s *netnsSnapshot) error {
-	for _, f := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		all, err := netns.Dump(func() ([]netlink.Neigh, error) { return ns.NeighList(0, f) })
-		if err != nil {
-			return fmt.Errorf("list the neighbours: %w", err)
-		}
-		for _, n := range all {
-			if addr := addrFromNetIP(n.IP); addr.IsValid() && n.State != unix.NUD_NOARP {
-				if n.State&(unix.NUD_FAILED|unix.NUD_INCOMPLETE) != 0 {
-					s.unresolved = append(s.unresolved, addr)
-				}
-				s.neighbours = append(s.neighbours, neighbour{s.linkName(n.LinkIndex), addr, n.HardwareAddr.String(), n.State&unix.NUD_PERMANENT != 0})
-			}
-		}
-	}
-	return nil
-}
-
-// destinationOf returns the destination of a route. The kernel omits the destination of a default route.
+// destinationOf returns the destination of a route, with its host bits cleared.
 func destinationOf(r netlink.Route) netip.Prefix {
-	if prefix, ok := netipx.FromStdIPNet(ipNetOrEmpty(r.Dst)); ok {
-		return prefix.Masked()
-	}
-	if r.Family == netlink.FAMILY_V6 {
-		return ipv6.defaultPrefix()
-	}
-	return ipv4.defaultPrefix()
+	return familyFromNetlink(r.Family).prefixOrDefault(r.Dst).Masked()
 }
 
-func ipNetOrEmpty(n *net.IPNet) *net.IPNet {
-	if n == nil {
-		return &net.IPNet{}
+func familyFromNetlink(family int) ipFamily {
+	if family == netlink.FAMILY_V6 {
+		return ipv6
 	}
-	return n
+	return ipv4
+}
+
+// prefixOrDefault converts a route's destination or a rule's source. The kernel omits one that matches all addresses.
+func (f ipFamily) prefixOrDefault(n *net.IPNet) netip.Prefix {
+	if n != nil {
+		if prefix, ok := netipx.FromStdIPNet(n); ok {
+			return prefix
+		}
+	}
+	return f.defaultPrefix()
 }
 
 // addrFromNetIP converts a net.IP to an Addr. A nil IP becomes the zero Addr.

@@ -56,7 +56,7 @@ func (c *nftConn) close() {
 	_ = c.CloseLasting() // The kernel has answered every request.
 }
 
-// deleteTableIfPresent queues the deletion of a table, if the table exists.
+// deleteTableIfPresent queues the deletion of a table.
 func (c *nftConn) deleteTableIfPresent(table *nftables.Table) error {
 	_, err := c.ListTableOfFamily(table.Name, table.Family)
 	if isMissingInNftables(err) {
@@ -147,7 +147,6 @@ func isMissingInNftables(err error) bool {
 	return errors.Is(err, unix.ENOENT) || isNftablesUnsupported(err)
 }
 
-// isNftablesUnsupported reports whether the kernel lacks nftables or a part of it.
 func isNftablesUnsupported(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EINVAL)
 }
@@ -164,7 +163,6 @@ func (c *nftConn) commit() error {
 	return nil
 }
 
-// nftTableFor returns the coordinator's nftables table for an IP family.
 func nftTableFor(f ipFamily) *nftables.Table {
 	if f == ipv4 {
 		return &nftables.Table{Name: nftTableName, Family: nftables.TableFamilyIPv4}

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -30,11 +29,12 @@ func (ns *netnsHandle) readSnapshotForPod(vethName string, firstNIC, nic *link) 
 	if err := ns.readPodPort(s, vethName, firstNIC); err != nil {
 		return nil, err
 	}
-	names, err := openLinkNames()
+	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("open a socket for the names of interfaces: %w", err)
 	}
-	defer names.close()
+	defer unix.Close(socket)
+	nameOf := func(index int) string { return s.addLinkName(socket, index) }
 	addrs, err := ns.listAddresses()
 	if err != nil {
 		return nil, err
@@ -42,13 +42,13 @@ func (ns *netnsHandle) readSnapshotForPod(vethName string, firstNIC, nic *link) 
 	for _, a := range addrs {
 		// A pod's gateway may be a link-local address of the bridge, which the snapshot contains already.
 		isNeeded := a.IP.IsGlobalUnicast() || s.linkByIndex(a.LinkIndex) != nil
-		if isNeeded && names.addLink(s, a.LinkIndex) != "" {
+		if isNeeded && nameOf(a.LinkIndex) != "" {
 			s.linkByIndex(a.LinkIndex).addAddress(a)
 		}
 	}
 	if nic != nil {
 		for _, f := range ipFamilies() {
-			if err := ns.readPathsTo(s, f, nic.globalAddrsOf(f), names); err != nil {
+			if err := ns.readPathsTo(s, f, nic.globalAddrsOf(f), nameOf); err != nil {
 				return nil, err
 			}
 		}
@@ -96,7 +96,8 @@ func (ns *netnsHandle) readLink(s *netnsSnapshot, index int) (*link, error) {
 // readPathsTo reads the main table's routes that cover a pod's addresses of one IP family. The kernel cannot list
 // the neighbour entries of one address, so the snapshot gets an entry for each interface on which the node may have
 // resolved the address: the interfaces of these routes, and the interface that the node uses for the address now.
-func (ns *netnsHandle) readPathsTo(s *netnsSnapshot, f ipFamily, addrs []interfaceAddress, names linkNames) error {
+// A plan can then remove these entries.
+func (ns *netnsHandle) readPathsTo(s *netnsSnapshot, f ipFamily, addrs []interfaceAddress, nameOf func(int) string) error {
 	if len(addrs) == 0 {
 		return nil
 	}
@@ -104,26 +105,20 @@ func (ns *netnsHandle) readPathsTo(s *netnsSnapshot, f ipFamily, addrs []interfa
 	if err != nil {
 		return err
 	}
-	nameOf := func(index int) string { return names.addLink(s, index) }
 	for _, a := range addrs {
 		addr := a.prefix.Addr()
 		paths := &netnsSnapshot{}
-		paths.addRoutes(slices.DeleteFunc(slices.Clone(main), func(r netlink.Route) bool { return !destinationOf(r).Contains(addr) }), nameOf)
+		paths.addRoutes(filter(main, func(r netlink.Route) bool { return destinationOf(r).Contains(addr) }), nameOf)
 		s.routes = union(s.routes, paths.routes)
 		present, _ := ns.RouteGet(addr.AsSlice()) // The lookup fails if the node has no route to the address.
 		paths.addRoutes(present, nameOf)
 		for _, r := range paths.routes {
-			s.assumeNeighbour(r.dev, addr)
+			if n := (neighbour{dev: r.dev, addr: addr}); r.dev != "" && !slices.Contains(s.neighbours, n) {
+				s.neighbours = append(s.neighbours, n)
+			}
 		}
 	}
 	return nil
-}
-
-// assumeNeighbour adds a neighbour entry that the namespace may have, so that a plan can remove it.
-func (s *netnsSnapshot) assumeNeighbour(dev string, addr netip.Addr) {
-	if n := (neighbour{dev: dev, addr: addr}); dev != "" && !slices.Contains(s.neighbours, n) {
-		s.neighbours = append(s.neighbours, n)
-	}
 }
 
 // readCoordinatorRoutes reads the coordinator's routes in all tables. A route has the name of its interface only
@@ -139,48 +134,35 @@ func (ns *netnsHandle) readCoordinatorRoutes(s *netnsSnapshot) error {
 	return nil
 }
 
-// listRoutes returns the unicast routes of an IP family that have the table and the protocol of the filter. A
+// listRoutes returns the unicast routes of an IP family that have the table and the protocol of the pattern. A
 // zero field matches all routes.
-func (ns *netnsHandle) listRoutes(f ipFamily, filter netlink.Route) ([]netlink.Route, error) {
+func (ns *netnsHandle) listRoutes(f ipFamily, pattern netlink.Route) ([]netlink.Route, error) {
 	// With strict checking, the kernel applies the filter, and otherwise only the library does. Kernels before 4.20
 	// lack the option. The option cannot stay on, because the library's other dumps fail the check.
 	_ = ns.SetStrictCheck(true)
 	defer ns.SetStrictCheck(false)
-	filter.Type = unix.RTN_UNICAST
+	pattern.Type = unix.RTN_UNICAST
 	fields := uint64(netlink.RT_FILTER_TABLE | netlink.RT_FILTER_TYPE)
-	if filter.Protocol != 0 {
+	if pattern.Protocol != 0 {
 		fields |= netlink.RT_FILTER_PROTOCOL
 	}
-	routes, err := netns.Dump(func() ([]netlink.Route, error) { return ns.RouteListFiltered(f.toNetlink(), &filter, fields) })
+	routes, err := netns.Dump(func() ([]netlink.Route, error) { return ns.RouteListFiltered(f.toNetlink(), &pattern, fields) })
 	if err != nil && !errors.Is(err, unix.ENOENT) { // The kernel creates a table with its first route.
 		return nil, fmt.Errorf("list the routes: %w", err)
 	}
 	return routes, nil
 }
 
-// linkNames is a socket that resolves interface indexes in the namespace of the thread that opened it. Some network
-// plugins give the node's end of each pod's link an address, and an ioctl costs a small part of a netlink request.
-type linkNames int
-
-func openLinkNames() (linkNames, error) {
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return 0, fmt.Errorf("open a socket for the names of interfaces: %w", err)
-	}
-	return linkNames(fd), nil
-}
-
-func (n linkNames) close() { unix.Close(int(n)) }
-
-// addLink adds an interface to the snapshot with only its index and name, unless the snapshot contains it. It
-// returns the name, or "" if the interface is gone.
-func (n linkNames) addLink(s *netnsSnapshot, index int) string {
+// addLinkName adds an interface with only its index and name, unless the snapshot contains it. It returns the name,
+// or "" if the interface is gone. socket is any socket of the node's namespace. Some network plugins give the node's
+// end of each pod's link an address, and an ioctl costs a small part of a netlink request.
+func (s *netnsSnapshot) addLinkName(socket, index int) string {
 	if name := s.linkName(index); name != "" {
 		return name
 	}
 	var request unix.Ifreq
 	request.SetUint32(uint32(index))
-	if unix.IoctlIfreq(int(n), unix.SIOCGIFNAME, &request) != nil {
+	if unix.IoctlIfreq(socket, unix.SIOCGIFNAME, &request) != nil {
 		return ""
 	}
 	s.links = append(s.links, link{index: index, name: request.Name()})

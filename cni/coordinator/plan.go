@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	current "github.com/containernetworking/cni/pkg/types/100"
 	"golang.org/x/sys/unix"
 )
 
@@ -42,7 +43,7 @@ type interfacePlan struct {
 	// nic is the name of the interface, mac its new MAC address, and txQueueLen the new length of its
 	// transmit queue. A zero value keeps the current setting.
 	nic        string
-	mac        string
+	mac        net.HardwareAddr
 	txQueueLen int
 	// misinformed lists the hosts that may have cached the MAC address that mac replaces. Applying the plan
 	// sets it.
@@ -91,15 +92,15 @@ type plannedAddress struct {
 type planInput struct {
 	*interfaceSettings
 	containerID, network, ifName string
-	// routeGateways are the gateways of the default routes in prevResult. addressGateways are the gateways
-	// that prevResult lists with its addresses.
+	// result is prevResult. routeGateways are the gateways of its default routes, and addressGateways are those
+	// that it lists with its addresses.
+	result                         *current.Result
 	routeGateways, addressGateways map[ipFamily]netip.Addr
 	pod, node                      *netnsSnapshot
 	// running holds the input that is needed only to plan a running pod again. It is nil during an ADD.
 	running *runningPodPlanInput
 }
 
-// interfacePlanner holds the working state while the plan of one interface is computed.
 type interfacePlanner struct {
 	planInput
 	nic *link
@@ -111,25 +112,14 @@ type interfacePlanner struct {
 	podDev, podMAC, nodeDev, nodeMAC string
 	// bridge is the node's bridge of which nodeDev is a port, or nil.
 	bridge *link
-	// nodeAddrs are the node's addresses by IP family. In a family without any, the pod gets no route to the
-	// node.
-	nodeAddrs map[ipFamily][]netip.Addr
-	// tableByNIC maps the name of an interface to its routing table.
+	// nodeAddrs are the node's addresses. In an IP family without any, the pod gets no route to the node.
+	nodeAddrs  map[ipFamily][]netip.Addr
 	tableByNIC map[string]int
 	plan       *interfacePlan
 }
 
-// newPlan computes the configuration of a pod's interface from its settings and from snapshots of the pod's
+// newPlanner plans the configuration of a pod's interface from its settings and from snapshots of the pod's
 // and the node's network namespace. It changes nothing. Errors are *types.Error.
-func newPlan(r planInput) (*interfacePlan, error) {
-	p, err := newPlanner(r)
-	if err != nil {
-		return nil, err
-	}
-	return p.plan, nil
-}
-
-// newPlanner plans an interface like newPlan, but returns the whole planner, which contains the plan.
 func newPlanner(r planInput) (*interfacePlanner, error) {
 	p := &interfacePlanner{planInput: r, nic: r.pod.link(r.ifName), tableByNIC: make(map[string]int),
 		plan: &interfacePlan{nic: r.ifName, txQueueLen: r.txQueueLen}}
@@ -145,9 +135,13 @@ func newPlanner(r planInput) (*interfacePlanner, error) {
 	if err := p.checkDefaultRouteNIC(); err != nil {
 		return nil, err
 	}
-	p.nodeAddrs = nodeAddressesPodNeeds(r.node, p.nodeDev, p.nic.globalAddrs())
+	addrs := p.nic.globalAddrs()
+	p.nodeAddrs = nodeAddressesPodNeeds(r.node, p.nodeDev, addrs)
 	p.addBridgeAddresses()
-	p.planMAC()
+	if len(addrs) > 0 && p.macPrefix != nil {
+		b := addrs[0].prefix.Addr().AsSlice()
+		p.plan.mac = slices.Concat(p.macPrefix, b[len(b)-4:]) // The MAC address ends like the first IP address.
+	}
 	p.planSysctls()
 	p.planNodeRoutesToPod()
 	for _, f := range ipFamilies() {
@@ -158,8 +152,7 @@ func newPlanner(r planInput) (*interfacePlanner, error) {
 	return p, nil
 }
 
-// resolveOverlayOrUnderlay decides between the modes overlay and underlay, and sets isOverlay. It returns an
-// error if the configured mode does not fit the pod's interfaces.
+// resolveOverlayOrUnderlay sets isOverlay, or fails if the configured mode does not fit the pod's interfaces.
 func (p *interfacePlanner) resolveOverlayOrUnderlay() error {
 	first, paired := p.ifName == p.firstNIC, p.pod.link(podVethName) != nil
 	mode := p.mode
@@ -190,7 +183,7 @@ func (p *interfacePlanner) setVethEnds() error {
 			return configError(fmt.Sprintf("vethMTU is %d, and %s has an IPv6 address", p.vethMTU, p.ifName), fmt.Sprintf("use at least %d for IPv6", minIPv6MTU))
 		}
 		pair := newVethPair(p.containerID, p.network, p.vethMTU)
-		p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = podVethName, pair.podMAC, pair.hostName, pair.hostMAC
+		p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = podVethName, pair.podMAC.String(), pair.hostName, pair.hostMAC.String()
 		if p.ifName == p.firstNIC {
 			p.plan.pair = pair
 		}
@@ -206,19 +199,10 @@ func (p *interfacePlanner) setVethEnds() error {
 			"give the pod's first network the coordinator too, or set mode disabled in this network")
 	}
 	p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = first.name, first.mac, peer.name, peer.mac
-	p.bridge = p.node.bridgeOf(peer)
-	return nil
-}
-
-// planMAC plans the interface's MAC address: macPrefix followed by the last four bytes of its first IP
-// address.
-func (p *interfacePlanner) planMAC() {
-	addrs := p.nic.globalAddrs()
-	if p.macPrefix == nil || len(addrs) == 0 {
-		return
+	if master := p.node.linkByIndex(peer.masterIndex); master != nil && master.kind == "bridge" {
+		p.bridge = master
 	}
-	b := addrs[0].prefix.Addr().AsSlice()
-	p.plan.mac = net.HardwareAddr(slices.Concat(p.macPrefix, b[len(b)-4:])).String()
+	return nil
 }
 
 // isNICAddingRoutesToNode reports whether the pod's routes to its node belong to the plan of this interface.
@@ -258,10 +242,7 @@ func (p *interfacePlanner) nicsWithFamily(f ipFamily) []*link {
 // route when its source address is removed.
 func (p *interfacePlanner) planNodeRoutesToPod() {
 	n := &p.plan.node
-	var addrs []netip.Addr
-	for _, a := range p.nic.globalAddrs() {
-		addrs = append(addrs, a.prefix.Addr())
-	}
+	addrs := p.nic.globalIPs()
 	if p.running != nil {
 		addrs = append(addrs, p.running.addrsAddedInsidePod...)
 	}
@@ -290,7 +271,6 @@ func hostTableLookupRule(f ipFamily, table int) routingRule {
 	return routingRule{family: f, priority: hostAndReplyRulePriority, from: f.defaultPrefix(), table: table, protocol: coordinatorRouteProtocol}
 }
 
-// planPodRouting plans the pod's neighbours, routes and rules for one IP family.
 func (p *interfacePlanner) planPodRouting(f ipFamily) error {
 	if len(p.nic.globalAddrsOf(f)) == 0 {
 		return nil
@@ -348,14 +328,12 @@ func (p *interfacePlanner) firstNICHasOwnRouteTo(network netip.Prefix) bool {
 	})
 }
 
-// markedReplyRoutingRule returns the pod's routing rule that sends packets with replyMark, the replies to its
-// node, to the given table.
+// markedReplyRoutingRule returns the pod's rule that sends the replies to its node to a table.
 func markedReplyRoutingRule(f ipFamily, table int) routingRule {
 	return routingRule{family: f, priority: hostAndReplyRulePriority, from: f.defaultPrefix(), mark: replyMark, table: table, protocol: coordinatorRouteProtocol}
 }
 
-// replyTable returns the routing table for the pod's marked replies to its node. It is the table of the pod's
-// existing rule for these packets, or the constant replyTable if there is no such rule yet.
+// replyTable returns the table of the pod's rule for marked replies, or the constant if there is no such rule yet.
 func (p *interfacePlanner) replyTable(f ipFamily) int {
 	for _, r := range p.pod.rules {
 		if r.matches(markedReplyRoutingRule(f, r.table)) {

@@ -107,11 +107,11 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 	t.Parallel()
 	node := nodeWith(link{index: 9, name: "docker0", addrs: addresses("172.17.0.1/16")})
 	node.neighbours = []neighbour{{"ens192", netip.MustParseAddr("10.6.168.101"), "02:00:00:00:00:99", false}, {"ens192", netip.MustParseAddr("10.6.0.1"), "02:00:00:00:00:98", false}}
-	p, err := newPlan(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), containerID: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
+	p, err := newPlanner(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), containerID: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, in := deriveMAC(container, "node"), deriveMAC(container, "pod")
+	out, in := deriveMAC(container, "node").String(), deriveMAC(container, "pod").String()
 	if diff := cmp.Diff([]string{
 		"neigh 10.6.0.11 lladdr " + out + " dev veth0", "neigh 172.18.0.2 lladdr " + out + " dev veth0",
 		"neigh fd00:6::b lladdr " + out + " dev veth0", "neigh fd00:18::2 lladdr " + out + " dev veth0",
@@ -121,7 +121,7 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 		"route table 98 ::/0 via fd00:6::b dev veth0",
 		"the rule 1000 of IPv4 fwmark 0x1 lookup 98", "the rule 1000 of IPv6 fwmark 0x1 lookup 98",
 		"marks of IPv4", "marks of IPv6",
-	}, p.pod.lines()); diff != "" {
+	}, p.plan.pod.lines()); diff != "" {
 		t.Errorf("in the pod (-want +got):\n%s", diff)
 	}
 	if diff := cmp.Diff([]string{
@@ -129,7 +129,7 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 		"route table 500 10.6.168.101/32 dev veth0123456789a", "route table 500 fd00:6::65/128 dev veth0123456789a",
 		"the rule 1000 of IPv4 lookup 500", "the rule 1000 of IPv6 lookup 500",
 		"remove neigh 10.6.168.101 dev ens192",
-	}, p.node.lines()); diff != "" {
+	}, p.plan.node.lines()); diff != "" {
 		t.Errorf("on the node (-want +got):\n%s", diff)
 	}
 }
@@ -138,11 +138,11 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 func TestPlanLeavesAFamilyOutThatTheNodeHasNot(t *testing.T) {
 	t.Parallel()
 	node := &netnsSnapshot{links: []link{{index: 2, name: "eth0", addrs: addresses("10.6.0.11/16", "fe80::2/64")}}}
-	p, err := newPlan(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), containerID: container, ifName: "eth0", pod: podWith(), node: node})
+	p, err := newPlanner(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), containerID: container, ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(append(p.pod.lines(), p.node.lines()...), "\n"); strings.Contains(got, "fd00") || strings.Contains(got, "IPv6") || !strings.Contains(got, "10.96.0.0/12") {
+	if got := strings.Join(append(p.plan.pod.lines(), p.plan.node.lines()...), "\n"); strings.Contains(got, "fd00") || strings.Contains(got, "IPv6") || !strings.Contains(got, "10.96.0.0/12") {
 		t.Errorf("planned\n%s", got)
 	}
 }
@@ -229,11 +229,11 @@ func TestTableOfAFurtherInterface(t *testing.T) {
 			pod := podWith(net1, link{index: 4, name: "veth0", kind: "veth"})
 			pod.routes = append(pod.routes, connected(net1, "10.7.0.1")...)
 			pod.routes, pod.rules = append(pod.routes, c.routes...), c.rules
-			p, err := newPlan(planInput{interfaceSettings: setting(t, "", cni.Coordination{}), containerID: container, ifName: "net1", pod: pod, node: nodeWith()})
+			p, err := newPlanner(planInput{interfaceSettings: setting(t, "", cni.Coordination{}), containerID: container, ifName: "net1", pod: pod, node: nodeWith()})
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := strings.Join(p.pod.lines(), "\n")
+			got := strings.Join(p.plan.pod.lines(), "\n")
 			for _, want := range []string{
 				fmt.Sprintf("the rule 1100 of IPv4 from 10.7.0.9 lookup %d", c.want), fmt.Sprintf("route table %d 0.0.0.0/0 via 10.7.0.1 dev net1", c.want),
 				fmt.Sprintf("route table %d 10.6.0.11/32 dev veth0", c.want), "the rule 1100 of IPv4 from 10.6.168.101 lookup 99",
@@ -295,7 +295,7 @@ func TestPairFollowsFromItsContainer(t *testing.T) {
 		if len(p.hostName) > maxIfNameLen || len(p.alias) > 255 || p.hostName != newVethPair(container, "other", 9000).hostName {
 			t.Errorf("the pair of %s has the name %s and the alias %s", container, p.hostName, p.alias)
 		}
-		for _, text := range []string{p.hostMAC, p.podMAC} {
+		for _, text := range []string{p.hostMAC.String(), p.podMAC.String()} {
 			mac, err := net.ParseMAC(text)
 			if err != nil || mac[0]&3 != 2 {
 				t.Errorf("%s is no local, individual address (%v)", text, err)

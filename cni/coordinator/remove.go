@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -34,11 +33,11 @@ func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 	if args.IfName != c.PodDefaultCniNIC {
 		return node.disconnect(conn, func() error { return node.removeRoutes(name, c.PodDefaultCniNIC, args) })
 	}
-	veth, err := node.findVethOf(name, args.ContainerID)
+	veth, err := linkByNameOrNil(node, name)
 	if err != nil {
 		return err
 	}
-	if veth == nil {
+	if veth == nil || veth.Type() != "veth" || isOfOtherContainer(veth, args.ContainerID) {
 		return node.disconnect(conn, func() error { return nil })
 	}
 	// The kernel removes the routes and neighbours when the interface goes down. Deleting the interface waits for an
@@ -69,35 +68,24 @@ func (ns *netnsHandle) disconnect(conn *nftConn, removeRoutes func() error) erro
 	return errors.Join(ns.pruneMasquerade(conn, now), ns.removeUnusedRules(now))
 }
 
-// findVethOf returns the node's end of a container's veth pair. It returns nil if there is no such interface, or
-// if its alias shows that it belongs to another container.
-func (ns *netnsHandle) findVethOf(name, container string) (netlink.Link, error) {
-	l, err := linkByNameOrNil(ns, name)
-	if err != nil || l == nil {
-		return nil, err
-	}
+// isOfOtherContainer reports whether an interface's alias shows that it belongs to another container's veth pair.
+func isOfOtherContainer(l netlink.Link, container string) bool {
 	alias := l.Attrs().Alias
-	ofOtherContainer := strings.HasPrefix(alias, vethAliasPrefix) && !strings.HasSuffix(alias, " "+container)
-	if l.Type() != "veth" || ofOtherContainer {
-		return nil, nil
-	}
-	return l, nil
+	return strings.HasPrefix(alias, vethAliasPrefix) && !strings.HasSuffix(alias, " "+container)
 }
 
 func (ns *netnsHandle) setLinkDown(l netlink.Link) error {
-	err := ns.LinkSetDown(l)
-	if err == nil || errors.Is(err, unix.ENODEV) {
-		return nil
+	if err := ns.LinkSetDown(l); err != nil && !errors.Is(err, unix.ENODEV) {
+		return fmt.Errorf("set %s down: %w", l.Attrs().Name, err)
 	}
-	return fmt.Errorf("set %s down: %w", l.Attrs().Name, err)
+	return nil
 }
 
 func (ns *netnsHandle) removeLink(l netlink.Link) error {
-	err := ns.LinkDel(l)
-	if err == nil || errors.Is(err, unix.ENODEV) {
-		return nil
+	if err := ns.LinkDel(l); err != nil && !errors.Is(err, unix.ENODEV) {
+		return fmt.Errorf("remove %s: %w", l.Attrs().Name, err)
 	}
-	return fmt.Errorf("remove %s: %w", l.Attrs().Name, err)
+	return nil
 }
 
 // removeRoutes removes the node's routes and neighbour entries that lead to the pod, except for addresses
@@ -132,33 +120,19 @@ func (ns *netnsHandle) removeRoutes(vethName, firstNIC string, args *skel.CmdArg
 	if dev == nil {
 		return nil
 	}
-	return planNICRouteRemoval(now, podState, dev.name, args.IfName).removeStaleRoutesAndNeighbours(ns, now)
-}
-
-// planNICRouteRemoval returns a plan that removes the routes and neighbour entries of dev, the node's
-// interface that leads to the pod. The plan spares the addresses of all pod interfaces other than removedNIC.
-func planNICRouteRemoval(node, pod *netnsSnapshot, dev, removedNIC string) *namespacePlan {
-	var stay []netip.Addr
-	for _, l := range pod.links {
-		if l.name != removedNIC {
-			for _, a := range l.addrs {
-				stay = append(stay, a.prefix.Addr())
-			}
-		}
-	}
-	d := &namespacePlan{}
-	for _, r := range node.routes {
-		if r.dev == dev && r.protocol == coordinatorRouteProtocol && !slices.Contains(stay, r.destination.Addr()) {
+	podState.links = slices.DeleteFunc(podState.links, func(l link) bool { return l.name == args.IfName })
+	var d namespacePlan
+	for _, r := range now.routes {
+		if r.dev == dev.name && r.protocol == coordinatorRouteProtocol && !podState.hasAddress(r.destination.Addr()) {
 			d.staleRoutes = append(d.staleRoutes, r)
-			d.staleNeighbours = append(d.staleNeighbours, neighbour{dev: dev, addr: r.destination.Addr()})
+			d.staleNeighbours = append(d.staleNeighbours, neighbour{dev: dev.name, addr: r.destination.Addr()})
 		}
 	}
-	return d
+	return d.removeStaleRoutesAndNeighbours(ns, now)
 }
 
-// syncMasqueradeAndRules makes the node's routing rules and masquerade set match its routes to pods. It
-// removes the rules whose tables are empty, and updates the set of masqueraded pod addresses. The caller must
-// hold the node's exclusive lock.
+// syncMasqueradeAndRules makes the node's routing rules and masquerade set match its routes to pods. The caller
+// must hold the node's exclusive lock.
 func (ns *netnsHandle) syncMasqueradeAndRules() error {
 	now, err := ns.readSnapshotWithoutNeighbours()
 	if err != nil {
@@ -205,20 +179,16 @@ func (c *networkConfig) collectGarbage() error {
 	if err != nil {
 		return fmt.Errorf("list the interfaces: %w", err)
 	}
-	removeRequestFiles(listRequestFiles(RequestsDir(c.Socket), c.isStaleRequest))
+	removeRequestFiles(RequestsDir(c.Socket), c.isStaleRequest)
 	var failed error
 	for _, l := range links {
 		container, ours := strings.CutPrefix(l.Attrs().Alias, vethAlias("", c.Name))
-		if !ours || l.Type() != "veth" || l.Attrs().Name != hostVethName(container) || c.hasValidAttachment(container) {
-			continue
+		isValid := func(valid types.GCAttachment) bool { return valid.ContainerID == container }
+		if ours && l.Type() == "veth" && l.Attrs().Name == hostVethName(container) && !slices.ContainsFunc(c.ValidAttachments.List, isValid) {
+			failed = errors.Join(failed, node.removeLink(l))
 		}
-		failed = errors.Join(failed, node.removeLink(l))
 	}
 	return errors.Join(failed, node.syncMasqueradeAndRules())
-}
-
-func (c *networkConfig) hasValidAttachment(container string) bool {
-	return slices.ContainsFunc(c.ValidAttachments.List, func(valid types.GCAttachment) bool { return valid.ContainerID == container })
 }
 
 // isStaleRequest reports whether the file holds an ADD request of this network for a pod interface that the

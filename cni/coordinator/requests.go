@@ -53,17 +53,13 @@ func listRequestFiles(dir string, match func(requestFile) bool) (files []request
 
 // save writes the request of an ADD to its file, atomically. The caller holds the locks of the pod and the node.
 func (r *planInput) save(socket string, stdin []byte, pod *netnsHandle) error {
-	s := savedAddRequest{Config: stdin, Answer: *r.agentSettings}
-	for _, a := range r.pod.link(r.ifName).globalAddrs() {
-		s.Addrs = append(s.Addrs, a.prefix.Addr())
-	}
-	text, err := json.Marshal(s)
+	text, err := json.Marshal(savedAddRequest{Config: stdin, Answer: *r.agentSettings, Addrs: r.pod.link(r.ifName).globalIPs()})
 	if err != nil {
 		return err
 	}
 	dir, netns := RequestsDir(socket), pod.inode()
 	// A pod that ended without a DEL may have left files with the same inode number.
-	removeRequestFiles(listRequestFiles(dir, func(f requestFile) bool { return f.netnsInode == netns && f.containerID != r.containerID }))
+	removeRequestFiles(dir, func(f requestFile) bool { return f.netnsInode == netns && f.containerID != r.containerID })
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -74,15 +70,13 @@ func (r *planInput) save(socket string, stdin []byte, pod *netnsHandle) error {
 	return os.Rename(partial, filepath.Join(dir, strings.Join([]string{netns, r.containerID, r.ifName}, ":")))
 }
 
-// removeRequestFiles removes files and ignores errors. A leftover file is harmless, because its pod's
-// namespace is gone.
-func removeRequestFiles(files []requestFile) {
-	for _, f := range files {
+// removeRequestFiles ignores errors. A leftover file is harmless, because its pod's namespace is gone.
+func removeRequestFiles(dir string, match func(requestFile) bool) {
+	for _, f := range listRequestFiles(dir, match) {
 		_ = os.Remove(f.path)
 	}
 }
 
-// read returns the ADD request that is saved in the file.
 func (f requestFile) read() (s savedAddRequest, err error) {
 	text, err := os.ReadFile(f.path)
 	if err == nil {

@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	current "github.com/containernetworking/cni/pkg/types/100"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -17,8 +16,6 @@ import (
 // The node routes to a pod the addresses that its interfaces had at their ADDs. It also routes addresses from
 // the same subnets that a process in the pod has added, if no other host uses them (extra.go).
 
-// runningPodPlanInput holds the planning input that exists only when an interface of a running pod is planned
-// again, and not during its ADD.
 type runningPodPlanInput struct {
 	// addrs are the addresses that the interface had at its ADD.
 	addrs []netip.Addr
@@ -41,10 +38,6 @@ func (s *savedAddRequest) toPlanInput(f requestFile, cluster *cni.Coordination) 
 	if err != nil {
 		return planInput{}, err
 	}
-	result, err := current.NewResultFromResult(conf.PrevResult)
-	if err != nil {
-		return planInput{}, err
-	}
 	answer := s.Answer
 	if cluster != nil {
 		answer.HijackCIDR, answer.PodCIDR, answer.ServiceCIDR = cluster.HijackCIDR, cluster.PodCIDR, cluster.ServiceCIDR
@@ -54,9 +47,9 @@ func (s *savedAddRequest) toPlanInput(f requestFile, cluster *cni.Coordination) 
 	if err != nil {
 		return planInput{}, err
 	}
-	r := conf.newPlanInput(settings, f.containerID, f.ifName, result)
+	r, err := conf.newPlanInput(settings, f.containerID, f.ifName)
 	r.running = &runningPodPlanInput{addrs: s.Addrs, cidrsUnknown: cluster == nil}
-	return r, nil
+	return r, err
 }
 
 // replanRunningPod plans all interfaces of a running pod again, and returns the changes to make in the pod
@@ -107,7 +100,7 @@ func (s *netnsSnapshot) withAssignedAddressesOnly(requests []planInput) *netnsSn
 	now := &netnsSnapshot{links: slices.Clone(s.links), routes: slices.Clone(s.routes), rules: s.rules, neighbours: s.neighbours}
 	for _, r := range requests {
 		if nic := now.link(r.ifName); nic != nil {
-			nic.addrs = slices.DeleteFunc(slices.Clone(nic.addrs), func(a interfaceAddress) bool { return !slices.Contains(r.running.addrs, a.prefix.Addr()) })
+			nic.addrs = filter(nic.addrs, func(a interfaceAddress) bool { return slices.Contains(r.running.addrs, a.prefix.Addr()) })
 		}
 	}
 	return now
@@ -178,7 +171,7 @@ func (d *namespacePlan) merge(other *namespacePlan) {
 }
 
 func union[T comparable](a, b []T) []T {
-	return append(a, slices.DeleteFunc(slices.Clone(b), func(x T) bool { return slices.Contains(a, x) })...)
+	return append(a, filter(b, func(x T) bool { return !slices.Contains(a, x) })...)
 }
 
 // planRouteAndNeighbourRemoval plans the removal of routes, and of the permanent neighbour entries for their
@@ -193,8 +186,7 @@ func (d *namespacePlan) planRouteAndNeighbourRemoval(routes []route, neighbours 
 }
 
 // currentCIDRsIfClusterUnknown returns the networks that a running pod currently reaches through its node, so
-// that the pod keeps these routes while the cluster's CIDRs are unknown. If the CIDRs are known, it returns
-// nil.
+// that the pod keeps these routes while the cluster's CIDRs are unknown.
 func (p *interfacePlanner) currentCIDRsIfClusterUnknown(f ipFamily) (networks []netip.Prefix) {
 	if p.running == nil || !p.running.cidrsUnknown {
 		return nil

@@ -28,14 +28,14 @@ func (s *netnsSnapshot) with(d *namespacePlan) *netnsSnapshot {
 func added(t *testing.T, conf string, names ...string) (pod, node *netnsSnapshot) {
 	t.Helper()
 	pair := newVethPair(container, "lan", defaultVethMTU)
-	node = nodeWith(link{index: 50, name: pair.hostName, kind: "veth", mac: pair.hostMAC, alias: pair.alias, peerIndex: 9})
-	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVethName, kind: "veth", mac: pair.podMAC, peerIndex: 50})
+	node = nodeWith(link{index: 50, name: pair.hostName, kind: "veth", mac: pair.hostMAC.String(), alias: pair.alias, peerIndex: 9})
+	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVethName, kind: "veth", mac: pair.podMAC.String(), peerIndex: 50})
 	for _, name := range names {
-		p, err := newPlan(planInput{interfaceSettings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name, pod: pod, node: node})
+		p, err := newPlanner(planInput{interfaceSettings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name, pod: pod, node: node})
 		if err != nil {
 			t.Fatal(err)
 		}
-		pod, node = pod.with(&p.pod), node.with(&p.node)
+		pod, node = pod.with(&p.plan.pod), node.with(&p.plan.node)
 	}
 	return pod, node
 }

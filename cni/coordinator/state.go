@@ -11,7 +11,6 @@ import (
 // a network namespace as comparable values. They refer to interfaces by name,
 // since planned interfaces have no index yet.
 
-// ipFamily is an IP version.
 type ipFamily int
 
 const (
@@ -19,7 +18,6 @@ const (
 	ipv6 ipFamily = 6
 )
 
-// ipFamilies returns IPv4 and IPv6, in this order.
 func ipFamilies() []ipFamily { return []ipFamily{ipv4, ipv6} }
 
 func familyOf(addr netip.Addr) ipFamily {
@@ -37,7 +35,6 @@ func (f ipFamily) toNetlink() int {
 	return unix.AF_INET6
 }
 
-// defaultPrefix returns the destination of the family's default route.
 func (f ipFamily) defaultPrefix() netip.Prefix {
 	if f == ipv4 {
 		return netip.PrefixFrom(netip.IPv4Unspecified(), 0)
@@ -48,7 +45,6 @@ func (f ipFamily) defaultPrefix() netip.Prefix {
 // hostPrefix returns the /32 or /128 prefix of an address.
 func hostPrefix(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) }
 
-// netnsSnapshot is a snapshot of the interfaces, routes, rules and neighbours of a network namespace.
 type netnsSnapshot struct {
 	links      []link
 	routes     []route
@@ -58,7 +54,6 @@ type netnsSnapshot struct {
 	unresolved []netip.Addr
 }
 
-// link is a network interface.
 type link struct {
 	index int
 	name  string
@@ -75,7 +70,6 @@ type link struct {
 	addrs       []interfaceAddress
 }
 
-// interfaceAddress is an address of an interface.
 type interfaceAddress struct {
 	prefix netip.Prefix
 	// tentative is set if the address has not passed duplicate address detection, and so cannot be a source
@@ -106,7 +100,6 @@ type route struct {
 func (r route) family() ipFamily { return familyOf(r.destination.Addr()) }
 func (r route) isDefault() bool  { return r.destination.Bits() == 0 }
 
-// routingRule is a rule of policy routing.
 type routingRule struct {
 	family   ipFamily
 	priority int
@@ -165,34 +158,39 @@ func (s *netnsSnapshot) findLink(matches func(*link) bool) *link {
 	return nil
 }
 
-// routesOf returns the routes with the given table, interface and IP family.
 func (s *netnsSnapshot) routesOf(table int, dev string, f ipFamily) []route {
-	var of []route
-	for _, r := range s.routes {
-		if r.table == table && r.dev == dev && r.family() == f {
-			of = append(of, r)
-		}
-	}
-	return of
+	return filter(s.routes, func(r route) bool { return r.table == table && r.dev == dev && r.family() == f })
 }
 
-// defaultRoutesOf returns the default routes with the given table, interface and IP family.
 func (s *netnsSnapshot) defaultRoutesOf(table int, dev string, f ipFamily) []route {
 	return slices.DeleteFunc(s.routesOf(table, dev, f), func(r route) bool { return !r.isDefault() })
 }
 
-// globalAddrsOf returns the global unicast addresses of a family.
 func (l *link) globalAddrsOf(f ipFamily) []interfaceAddress {
-	var of []interfaceAddress
-	for _, a := range l.addrs {
-		if familyOf(a.prefix.Addr()) == f && a.prefix.Addr().IsGlobalUnicast() {
-			of = append(of, a)
-		}
-	}
-	return of
+	return filter(l.addrs, func(a interfaceAddress) bool {
+		return familyOf(a.prefix.Addr()) == f && a.prefix.Addr().IsGlobalUnicast()
+	})
 }
 
 // globalAddrs returns all global unicast addresses, IPv4 first.
 func (l *link) globalAddrs() []interfaceAddress {
 	return append(l.globalAddrsOf(ipv4), l.globalAddrsOf(ipv6)...)
+}
+
+// globalIPs returns globalAddrs without their prefix lengths.
+func (l *link) globalIPs() (ips []netip.Addr) {
+	for _, a := range l.globalAddrs() {
+		ips = append(ips, a.prefix.Addr())
+	}
+	return ips
+}
+
+// filter returns a new slice with the elements that match.
+func filter[T any](all []T, matches func(T) bool) (matching []T) {
+	for _, x := range all {
+		if matches(x) {
+			matching = append(matching, x)
+		}
+	}
+	return matching
 }

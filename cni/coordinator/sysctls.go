@@ -91,22 +91,22 @@ func enableIPv6(dev string) error {
 	if errors.Is(err, fs.ErrNotExist) || alreadyEnabled {
 		return nil
 	}
-	for _, s := range append(vethEndSysctls(dev), enabled) {
-		if err := s.set(); err != nil {
+	return setSysctls(append(vethEndSysctls(dev), enabled))
+}
+
+// setSysctls changes the values that differ, in the namespace of the calling thread.
+func setSysctls(sysctls []sysctl) error {
+	for _, s := range sysctls {
+		value, err := kernel.Get(s.file)
+		if errors.Is(err, fs.ErrNotExist) && s.optional {
+			continue
+		}
+		if err == nil && value != s.value {
+			err = kernel.Set(s.file, s.value)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// set changes the value in the namespace of the calling thread, if it differs.
-func (s sysctl) set() error {
-	value, err := kernel.Get(s.file)
-	if errors.Is(err, fs.ErrNotExist) && s.optional {
-		return nil
-	}
-	if err != nil || value == s.value {
-		return err
-	}
-	return kernel.Set(s.file, s.value)
 }

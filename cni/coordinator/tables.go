@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -36,8 +37,11 @@ func (p *interfacePlanner) planPerNICRouteTables(f ipFamily) ([]int, error) {
 			}
 		}
 	}
-	if owner != nil {
-		p.addMainDefaultRoutes(f, owner)
+	if owner != nil && len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, owner.name, f)) == 0 {
+		for _, r := range p.findDefaultRoutes(f, owner) {
+			r.table, r.protocol = unix.RT_TABLE_MAIN, coordinatorRouteProtocol
+			p.plan.pod.routes = append(p.plan.pod.routes, r)
+		}
 	}
 	if owner == p.nic {
 		return []int{unix.RT_TABLE_MAIN, own}, nil
@@ -87,25 +91,16 @@ func (p *interfacePlanner) chooseDefaultRouteNIC(f ipFamily, nics []*link) (*lin
 			owner = nic
 		}
 	}
-	if p.ifName == p.defaultRouteNIC && owner != nil && !p.hasAnyGateway() {
+	// One gateway is enough: in an IP family without one, the default route stays where it is.
+	hasGateway := func(f ipFamily) bool { return len(p.findDefaultRoutes(f, p.nic)) > 0 }
+	if p.ifName == p.defaultRouteNIC && owner != nil && !hasGateway(ipv4) && !hasGateway(ipv6) {
 		return nil, configError(fmt.Sprintf("%s cannot have the pod's default route: it has no router", p.ifName),
 			"set the gateway of its pool, or choose another interface in podDefaultRouteNic or the pod's annotation "+defaultRouteAnnotation)
 	}
-	if owner == nil && len(p.findDefaultRoutes(f, p.nic)) > 0 {
+	if owner == nil && hasGateway(f) {
 		owner = p.nic
 	}
 	return owner, nil
-}
-
-// hasAnyGateway reports whether the interface has a gateway in any IP family. In a family without a gateway,
-// the default route stays where it is.
-func (p *interfacePlanner) hasAnyGateway() bool {
-	for _, f := range ipFamilies() {
-		if len(p.findDefaultRoutes(f, p.nic)) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // findDefaultRoutes returns the default routes of an interface. It looks in the main table, then in the
@@ -140,7 +135,8 @@ func (p *interfacePlanner) planNICRouteTable(f ipFamily, nic *link, table int) {
 	if nic == p.nic {
 		routes = append(routes, p.routesThroughNode(f, table)...)
 	} else {
-		routes = slices.Concat(routes, p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f), p.plannedMainRoutesViaNode(f))
+		planned := netnsSnapshot{routes: p.plan.pod.routes}
+		routes = slices.Concat(routes, p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f), planned.routesOf(unix.RT_TABLE_MAIN, p.podDev, f))
 	}
 	for _, r := range routes {
 		stale := r.dev == p.podDev && slices.Contains(p.plan.pod.staleRoutes, r)
@@ -162,38 +158,17 @@ func (p *interfacePlanner) planNICRouteTable(f ipFamily, nic *link, table int) {
 	}
 }
 
-// plannedMainRoutesViaNode returns the routes through the node that this plan adds to the main
-// table.
-func (p *interfacePlanner) plannedMainRoutesViaNode(f ipFamily) []route {
-	return slices.DeleteFunc(slices.Clone(p.plan.pod.routes), func(r route) bool {
-		return r.table != unix.RT_TABLE_MAIN || r.dev != p.podDev || r.family() != f
-	})
-}
-
 // wouldOverwrite reports whether adding r would overwrite other in the kernel.
 func (r route) wouldOverwrite(other route) bool {
 	metricsCollide := r.metric == other.metric || r.metric == 0 || other.metric == 0
 	return r.table == other.table && r.destination == other.destination && metricsCollide
 }
 
-// removeMainDefaultRoutes removes an interface's default routes from the main table.
 func (p *interfacePlanner) removeMainDefaultRoutes(f ipFamily, nic *link) {
 	p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)...)
 	if f == ipv6 {
-		// The next router advertisement would restore the route (RFC 4861,
-		// section 6.3.4).
+		// The next router advertisement would restore the route (RFC 4861, section 6.3.4).
 		p.plan.pod.sysctls = append(p.plan.pod.sysctls, sysctl{"ipv6/conf/" + nic.name + "/accept_ra_defrtr", "0", true})
-	}
-}
-
-// addMainDefaultRoutes adds an interface's default routes to the main table.
-func (p *interfacePlanner) addMainDefaultRoutes(f ipFamily, nic *link) {
-	if len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 {
-		return
-	}
-	for _, r := range p.findDefaultRoutes(f, nic) {
-		r.table, r.protocol = unix.RT_TABLE_MAIN, coordinatorRouteProtocol
-		p.plan.pod.routes = append(p.plan.pod.routes, r)
 	}
 }
 
@@ -211,7 +186,7 @@ func (p *interfacePlanner) routeTableFromSourceRules(nic *link) int {
 // assignRouteTable returns the routing table of an interface, which both IP families share. It uses the table of
 // an existing rule, or else picks a free table.
 func (p *interfacePlanner) assignRouteTable(nic *link) int {
-	table := firstNonZero(p.tableByNIC[nic.name], p.routeTableFromSourceRules(nic))
+	table := cmp.Or(p.tableByNIC[nic.name], p.routeTableFromSourceRules(nic))
 	switch {
 	case table != 0:
 	case nic.name == p.firstNIC && p.isOverlay:
@@ -234,20 +209,11 @@ func (p *interfacePlanner) isTableFree(table int, nic *link) bool {
 			return false
 		}
 	}
-	for _, r := range p.pod.rules {
-		if r.table == table {
-			return false
-		}
-	}
-	for _, r := range p.pod.routes {
-		if r.table == table && r.dev != nic.name && r.dev != p.podDev {
-			return false
-		}
-	}
-	return true
+	hasRule := slices.ContainsFunc(p.pod.rules, func(r routingRule) bool { return r.table == table })
+	hasRoute := slices.ContainsFunc(p.pod.routes, func(r route) bool { return r.table == table && r.dev != nic.name && r.dev != p.podDev })
+	return !hasRule && !hasRoute
 }
 
-// planPolicyRoutes adds the configured policy routes to the interface's tables.
 func (p *interfacePlanner) planPolicyRoutes(f ipFamily, tables []int) error {
 	for _, r := range slices.Concat(p.policyRoutes, p.clusterRoutes) {
 		if familyOf(r.Gateway) != f {
@@ -257,8 +223,12 @@ func (p *interfacePlanner) planPolicyRoutes(f ipFamily, tables []int) error {
 			if p.running != nil || slices.Contains(p.clusterRoutes, r) {
 				continue // The route is meant for another interface.
 			}
+			var subnets []string
+			for _, a := range p.nic.globalAddrsOf(f) {
+				subnets = append(subnets, a.prefix.Masked().String())
+			}
 			return configError(fmt.Sprintf("policyRoutes has a route to %s through %s, and %s is not on %s", r.Destination, r.Gateway, r.Gateway, p.ifName),
-				"use a router in a network of the interface: "+describeSubnets(p.nic.globalAddrsOf(f)))
+				"use a router in a network of the interface: "+strings.Join(subnets, ", "))
 		}
 		for _, table := range tables {
 			if err := p.planPolicyRoute(r, table); err != nil {
@@ -277,28 +247,14 @@ func (p *interfacePlanner) planPolicyRoute(r cni.PolicyRoute, table int) error {
 			if p.running != nil {
 				return nil // The policy route waits until the conflicting route is gone.
 			}
-			return configError(fmt.Sprintf("policyRoutes has a route to %s through %s, and the pod already has one through %s on %s", r.Destination, r.Gateway, describeGateway(existing.gateway), existing.dev),
+			router := "no router"
+			if existing.gateway.IsValid() {
+				router = existing.gateway.String()
+			}
+			return configError(fmt.Sprintf("policyRoutes has a route to %s through %s, and the pod already has one through %s on %s", r.Destination, r.Gateway, router, existing.dev),
 				"remove one of the two: the other is from the pool, from hijackCIDR, or from another network of the pod")
 		}
 	}
 	p.plan.pod.routes = append(p.plan.pod.routes, wanted)
 	return nil
-}
-
-func describeGateway(gateway netip.Addr) string {
-	if !gateway.IsValid() {
-		return "no router"
-	}
-	return gateway.String()
-}
-
-func describeSubnets(addrs []interfaceAddress) string {
-	text := ""
-	for i, a := range addrs {
-		if i > 0 {
-			text += ", "
-		}
-		text += a.prefix.Masked().String()
-	}
-	return text
 }

@@ -40,10 +40,10 @@ type Upkeep struct {
 	// added. probePending is set while a probe may still be answered.
 	probedAt     map[netip.Addr]time.Time
 	probePending bool
-	// requestsByPath summarizes the saved requests at the last call of Look. clusterKnown is set if that call
-	// had the cluster's settings.
-	requestsByPath map[string]requestSummary
-	clusterKnown   bool
+	// lacksCIDRs has the path of each saved request at the last call of Look (newpods.go). clusterKnown is set if
+	// that call had the cluster's settings.
+	lacksCIDRs   map[string]bool
+	clusterKnown bool
 }
 
 // Records holds what the agent knows about the cluster and its node.
@@ -144,11 +144,9 @@ func (u *Upkeep) syncMasqueradeAndRules(now *netnsSnapshot, changes *[]string) e
 func nodeAddressesPodsMayUse(node *netnsSnapshot) []netip.Addr {
 	hosts := nodeAddressesPodNeeds(node, "", nil)
 	all := slices.Concat(hosts[ipv4], hosts[ipv6])
-	for i := range node.links {
-		if l := &node.links[i]; l.isLoopbackOrContainerLink() && l.kind != "veth" {
-			for _, a := range l.globalAddrs() {
-				all = append(all, a.prefix.Addr())
-			}
+	for _, l := range node.links {
+		if l.isLoopbackOrContainerLink() && l.kind != "veth" {
+			all = append(all, l.globalIPs()...)
 		}
 	}
 	for _, r := range node.routes {
@@ -160,7 +158,6 @@ func nodeAddressesPodsMayUse(node *netnsSnapshot) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// podReconcilePass holds the state of one reconcile pass over all pods.
 type podReconcilePass struct {
 	*Upkeep
 	records   *Records
@@ -196,8 +193,8 @@ func (u *Upkeep) reconcilePods(node *netnsSnapshot, r *Records) (changeLines []s
 	return l.nodeChanges, cmp.Or(firstErr, u.checkAllPodsFound(node, l.foundNetnsIDs))
 }
 
-// reconcilePodInNetns opens the named network namespace and reconciles its pod, if a veth interface of the node
-// leads into it.
+// reconcilePodInNetns reconciles the pod in the named network namespace and the node's routes to that pod, if a
+// veth interface of the node leads into the namespace.
 func (l *podReconcilePass) reconcilePodInNetns(name string) error {
 	pod, err := openPod(filepath.Join(l.netnsDir, name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -217,19 +214,14 @@ func (l *podReconcilePass) reconcilePodInNetns(name string) error {
 		return err
 	}
 	defer netns.Unlock(l.node.netns)
-	return l.reconcilePod(pod, name, id)
-}
 
-// reconcilePod reconciles a pod's network and the node's routes to the pod. nsid is the node's ID for the
-// pod's network namespace.
-func (l *podReconcilePass) reconcilePod(pod *netnsHandle, netnsName string, nsid int) error {
 	inPod, err := pod.readSnapshot()
 	if err != nil {
 		return err
 	}
 	requests := l.loadSavedAddRequests(pod.inode(), inPod, l.records.clusterSettings())
 	if requests == nil {
-		requests = l.records.inferLegacyAddRequests(netnsName, nsid, inPod, l.nodeState, l.previousRoutes)
+		requests = l.records.inferLegacyAddRequests(name, id, inPod, l.nodeState, l.previousRoutes)
 	}
 	for i := range requests {
 		requests[i].running.addrsAddedInsidePod = l.filterUnusedOnLink(addressesAddedInsidePod(&requests[i], inPod, l.nodeState), l.nodeState)
@@ -297,18 +289,17 @@ func (r route) isToPod() bool {
 	return r.protocol == coordinatorRouteProtocol && r.table != unix.RT_TABLE_MAIN && r.destination.IsSingleIP()
 }
 
-// podRoutes returns the node's routes to pods.
 func (s *netnsSnapshot) podRoutes() []route {
-	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool { return !r.isToPod() })
+	return filter(s.routes, route.isToPod)
 }
 
 // podRoutesToWatchForLoss returns the node's current routes to pods, plus each of the previous routes whose
 // interface is down. The kernel has removed such a route, and it must count as lost once its interface is up
 // again.
 func (s *netnsSnapshot) podRoutesToWatchForLoss(previous []route) []route {
-	return append(s.podRoutes(), slices.DeleteFunc(slices.Clone(previous), func(r route) bool {
+	return append(s.podRoutes(), filter(previous, func(r route) bool {
 		dev := s.link(r.dev)
-		return dev == nil || !dev.down
+		return dev != nil && dev.down
 	})...)
 }
 

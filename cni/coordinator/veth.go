@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 )
 
 // vethPair is the veth pair between a pod and its node.
 type vethPair struct {
-	hostName, hostMAC, podMAC, alias string
-	mtu                              int
+	hostName, alias string
+	hostMAC, podMAC net.HardwareAddr
+	mtu             int
 }
 
 // newVethPair describes the veth pair of a container. The MAC addresses are derived from the container ID, so
@@ -33,11 +35,11 @@ func hostVethName(container string) string {
 
 // deriveMAC hashes a container ID and the name of a veth end to a locally administered unicast MAC address
 // (IEEE 802, section 8.4).
-func deriveMAC(container, end string) string {
+func deriveMAC(container, end string) net.HardwareAddr {
 	sum := sha256.Sum256([]byte(end + " " + container))
 	mac := net.HardwareAddr(sum[:6])
 	mac[0] = mac[0]&^1 | 2
-	return mac.String()
+	return mac
 }
 
 // vethAliasPrefix begins the interface alias of the node's end of a veth pair, which `ip link` shows. GC uses the
@@ -47,12 +49,8 @@ const vethAliasPrefix = "holdfast "
 // vethAlias returns the interface alias for the node's end of a veth pair. The alias contains a digest of the
 // network's name, because the name itself may exceed the kernel's limit of 255 bytes.
 func vethAlias(container, network string) string {
-	return vethAliasPrefix + networkNameDigest(network) + " " + container
-}
-
-func networkNameDigest(network string) string {
 	sum := sha256.Sum256([]byte(network))
-	return fmt.Sprintf("%x", sum[:8])
+	return fmt.Sprintf("%s%x %s", vethAliasPrefix, sum[:8], container)
 }
 
 // createOrAdjust creates the veth pair. If the pair exists, it corrects the MTU, MAC addresses and alias. It
@@ -66,16 +64,15 @@ func (p *vethPair) createOrAdjust(node, pod *netnsHandle) (nodeEnd, podEnd link,
 		return link{}, link{}, err
 	}
 	nodeEnd, podEnd = linkFromNetlink(outer), linkFromNetlink(inner)
-	nodeEnd.mac, nodeEnd.alias, podEnd.mac = p.hostMAC, p.alias, p.podMAC
+	nodeEnd.mac, nodeEnd.alias, podEnd.mac = p.hostMAC.String(), p.alias, p.podMAC.String()
 	return nodeEnd, podEnd, nil
 }
 
-// findOrCreateEnds returns the node's and the pod's end of the pair, which it creates if necessary.
 func (p *vethPair) findOrCreateEnds(node, pod *netnsHandle) (outer, inner netlink.Link, err error) {
 	if outer, inner, err = p.findEnds(node, pod); err != nil {
 		return nil, nil, err
 	}
-	if outer != nil && inner != nil && areVethPeers(outer, inner) {
+	if areVethPeers(outer, inner) {
 		return outer, inner, nil
 	}
 	if outer != nil {
@@ -109,7 +106,6 @@ func (p *vethPair) findEnds(node, pod *netnsHandle) (nodeEnd, podEnd netlink.Lin
 	return nodeEnd, podEnd, err
 }
 
-// linkByNameOrNil returns the link with the name, or nil.
 func linkByNameOrNil(s *netnsHandle, name string) (netlink.Link, error) {
 	l, err := s.LinkByName(name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
@@ -122,7 +118,8 @@ func linkByNameOrNil(s *netnsHandle, name string) (netlink.Link, error) {
 }
 
 func areVethPeers(a, b netlink.Link) bool {
-	return a.Type() == "veth" && b.Type() == "veth" && a.Attrs().ParentIndex == b.Attrs().Index && b.Attrs().ParentIndex == a.Attrs().Index
+	areVeths := a != nil && b != nil && a.Type() == "veth" && b.Type() == "veth"
+	return areVeths && a.Attrs().ParentIndex == b.Attrs().Index && b.Attrs().ParentIndex == a.Attrs().Index
 }
 
 // create creates the veth pair in one step, with one end on the node and the other in the pod.
@@ -133,41 +130,28 @@ func (p *vethPair) create(node, pod *netnsHandle) error {
 	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName, veth.PeerMTU, veth.PeerNamespace = podVethName, uint32(p.mtu), netlink.NsFd(int(pod.netns.Fd()))
-	var err error
-	if veth.HardwareAddr, err = net.ParseMAC(p.hostMAC); err != nil {
-		return err
-	}
-	if veth.PeerHardwareAddr, err = net.ParseMAC(p.podMAC); err != nil {
-		return err
-	}
+	veth.HardwareAddr, veth.PeerHardwareAddr = p.hostMAC, p.podMAC
 	if err := node.LinkAdd(veth); err != nil {
 		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.hostName, podVethName, err)
 	}
 	return nil
 }
 
-// setEndMTUAndMAC corrects the MTU and the MAC address of one end of an existing veth pair.
-func (p *vethPair) setEndMTUAndMAC(in *netnsHandle, end netlink.Link, mac string) error {
+func (p *vethPair) setEndMTUAndMAC(in *netnsHandle, end netlink.Link, mac net.HardwareAddr) error {
 	attrs := end.Attrs()
 	if attrs.MTU != p.mtu {
 		if err := in.LinkSetMTU(end, p.mtu); err != nil {
 			return fmt.Errorf("set the MTU of %s to %d: %w", attrs.Name, p.mtu, err)
 		}
 	}
-	if attrs.HardwareAddr.String() == mac {
-		return nil
-	}
-	to, err := net.ParseMAC(mac)
-	if err == nil {
-		err = in.LinkSetHardwareAddr(end, to)
-	}
-	if err != nil {
-		return fmt.Errorf("set the MAC address of %s: %w", attrs.Name, err)
+	if !slices.Equal(attrs.HardwareAddr, mac) {
+		if err := in.LinkSetHardwareAddr(end, mac); err != nil {
+			return fmt.Errorf("set the MAC address of %s: %w", attrs.Name, err)
+		}
 	}
 	return nil
 }
 
-// setAlias sets the interface alias of the node's end of the veth pair.
 func (p *vethPair) setAlias(node *netnsHandle, outer netlink.Link) error {
 	if outer.Attrs().Alias == p.alias {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"iter"
 	"net/netip"
 	"slices"
 
@@ -43,7 +44,7 @@ func Addresses(ctx context.Context, args *skel.CmdArgs, own []netip.Addr, result
 // Result calls [Addresses] for the addresses that a CNI result has for the pod's interface.
 func Result(ctx context.Context, args *skel.CmdArgs, result *current.Result) error {
 	var own []netip.Addr
-	for _, ip := range configurationsOf(result, args.IfName) {
+	for ip := range ConfigurationsOf(result, args.IfName) {
 		if addr, ok := netipx.FromStdIP(ip.Address.IP); ok {
 			own = append(own, addr)
 		}
@@ -51,20 +52,22 @@ func Result(ctx context.Context, args *skel.CmdArgs, result *current.Result) err
 	return Addresses(ctx, args, own, result, nil)
 }
 
-// configurationsOf returns the addresses of a CNI result that name the interface, or none.
-func configurationsOf(result *current.Result, ifName string) []*current.IPConfig {
-	return slices.DeleteFunc(slices.Clone(result.IPs), func(ip *current.IPConfig) bool {
-		if ip.Interface == nil {
-			return false
+// ConfigurationsOf returns the addresses of a CNI result that name the interface, or none.
+func ConfigurationsOf(result *current.Result, ifName string) iter.Seq[*current.IPConfig] {
+	return func(yield func(*current.IPConfig) bool) {
+		for _, ip := range result.IPs {
+			i := ip.Interface
+			namesInterface := i != nil && *i >= 0 && *i < len(result.Interfaces) && result.Interfaces[*i].Name == ifName
+			if (i == nil || namesInterface) && !yield(ip) {
+				return
+			}
 		}
-		inRange := *ip.Interface >= 0 && *ip.Interface < len(result.Interfaces)
-		return !inRange || result.Interfaces[*ip.Interface].Name != ifName
-	})
+	}
 }
 
 // routersOf returns the gateways of an interface's addresses and of the routes in a CNI result, each once.
 func routersOf(result *current.Result, ifName string) (routers []netip.Addr) {
-	for _, ip := range configurationsOf(result, ifName) {
+	for ip := range ConfigurationsOf(result, ifName) {
 		if router, ok := netipx.FromStdIP(ip.Gateway); ok {
 			routers = append(routers, router)
 		}
