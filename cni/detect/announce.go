@@ -20,29 +20,23 @@ import (
 //
 // The errors are those of [Probe].
 func Announce(ctx context.Context, path, ifname string, own, neighbours []netip.Addr) error {
-	s, err := openProber(path, ifname)
-	if err != nil {
-		return fmt.Errorf("announce the addresses of %s in %s: %w", ifname, path, err)
-	}
-	defer s.close()
-	if err := s.awaitCarrier(ctx); err != nil {
-		return fmt.Errorf("announce the addresses of %s: %w", ifname, err)
-	}
-	// A packet socket without a protocol receives nothing, and sends frames of any EtherType.
-	var socket int
-	if err := s.podNetns.Do(func(ns.NetNS) (err error) {
-		socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-		return err
-	}); err != nil {
-		return fmt.Errorf("announce the addresses of %s: open a packet socket: %w", ifname, err)
-	}
-	defer netns.CloseInBackground(os.NewFile(uintptr(socket), "packet socket"))
-	for _, addr := range own {
-		if err := s.announce(socket, addr, neighbours); err != nil {
-			return fmt.Errorf("announce the addresses of %s: %w", ifname, err)
+	return withProber(ctx, "announce the addresses of", path, ifname, func(s *prober) error {
+		// A packet socket without a protocol receives nothing, and sends frames of any EtherType.
+		var socket int
+		if err := s.podNetns.Do(func(ns.NetNS) (err error) {
+			socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+			return err
+		}); err != nil {
+			return fmt.Errorf("open a packet socket: %w", err)
 		}
-	}
-	return nil
+		defer netns.CloseInBackground(os.NewFile(uintptr(socket), "packet socket"))
+		for _, addr := range own {
+			if err := s.announce(socket, addr, neighbours); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // announce sends the frames of [Announce] for one address through a packet socket.

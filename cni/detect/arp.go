@@ -15,9 +15,7 @@ type arpProtocol struct{}
 func (arpProtocol) etherType() int                      { return int(ethernet.EtherTypeARP) }
 func (arpProtocol) multicastGroups() []net.HardwareAddr { return nil } // ARP uses only broadcasts.
 
-// arpRequest returns a broadcast ARP request for the address wanted. For a conflict probe, sender is 0.0.0.0.
-// For an announcement, sender equals wanted.
-func arpRequest(ownMAC net.HardwareAddr, sender, wanted netip.Addr) (ethernetFrame, error) {
+func (arpProtocol) request(ownMAC net.HardwareAddr, sender, wanted netip.Addr) (ethernetFrame, error) {
 	// The target MAC address is all zero (RFC 5227, section 1.1).
 	unknown := make(net.HardwareAddr, macLen)
 	p, err := arp.NewPacket(arp.OperationRequest, ownMAC, sender, unknown, wanted)
@@ -28,16 +26,12 @@ func arpRequest(ownMAC net.HardwareAddr, sender, wanted netip.Addr) (ethernetFra
 	return ethernetFrame{payload: payload, destination: ethernet.Broadcast}, err
 }
 
-func (arpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
-	return arpRequest(ownMAC, netip.IPv4Unspecified(), addr)
+func (p arpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
+	return p.request(ownMAC, netip.IPv4Unspecified(), addr)
 }
 
-func (arpProtocol) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error) {
-	return arpRequest(ownMAC, addr, wanted)
-}
-
-func (arpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
-	return arpRequest(ownMAC, addr, addr)
+func (p arpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
+	return p.request(ownMAC, addr, addr)
 }
 
 // conflictingMAC returns the MAC address of an ARP packet's sender if the sender uses addr, or is another

@@ -80,31 +80,25 @@ type Finding struct {
 // answer. It returns [ErrNoLink], [ErrNoNeighbours] or [ErrNoCarrier] for a link that cannot be probed, and
 // passes on errors from the namespace, the link and its sockets.
 func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Finding, error) {
-	s, err := openProber(path, ifname)
-	if err != nil {
-		return nil, fmt.Errorf("probe for addresses on %s in %s: %w", ifname, path, err)
-	}
-	defer s.close()
-	if err := s.awaitCarrier(ctx); err != nil {
-		return nil, fmt.Errorf("probe for addresses on %s: %w", ifname, err)
-	}
 	findings := make([]Finding, len(targets))
-	group, ctx := errgroup.WithContext(ctx)
-	for i, target := range targets {
-		group.Go(func() (err error) {
-			findings[i], err = s.probeTarget(ctx, target)
-			return err
-		})
-	}
-	err = group.Wait()
-	// Silence means nothing if the link has lost its carrier meanwhile.
-	if link, unreadable := s.readLink(); unreadable != nil {
-		err = cmp.Or(err, unreadable)
-	} else if !isRunning(link) {
-		err = ErrNoCarrier
-	}
+	err := withProber(ctx, "probe for addresses on", path, ifname, func(s *prober) error {
+		group, ctx := errgroup.WithContext(ctx)
+		for i, target := range targets {
+			group.Go(func() (err error) {
+				findings[i], err = s.probeTarget(ctx, target)
+				return err
+			})
+		}
+		err := group.Wait()
+		// Silence means nothing if the link has lost its carrier meanwhile.
+		link, unreadable := s.readLink()
+		if unreadable == nil && !isRunning(link) {
+			return ErrNoCarrier
+		}
+		return cmp.Or(err, unreadable)
+	})
 	if err != nil {
-		return nil, fmt.Errorf("probe for addresses on %s: %w", ifname, err)
+		return nil, err
 	}
 	return findings, nil
 }
@@ -156,7 +150,6 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 
 // neighbourProtocol resolves addresses of one family: ARP or neighbour discovery.
 type neighbourProtocol interface {
-	// etherType returns the EtherType of the protocol's frames.
 	etherType() int
 	// multicastGroups returns the multicast MAC addresses to listen on.
 	multicastGroups() []net.HardwareAddr
@@ -170,12 +163,10 @@ type neighbourProtocol interface {
 	request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error)
 	// resolvedMAC returns the MAC address of wanted if a received frame contains it, or nil.
 	resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
-	// announcement returns a frame that updates the neighbours' caches for
-	// addr.
+	// announcement returns a frame that updates the neighbours' caches for addr.
 	announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error)
 }
 
-// ethernetFrame is the payload of an Ethernet frame and its destination.
 type ethernetFrame struct {
 	payload     []byte
 	destination net.HardwareAddr

@@ -50,9 +50,9 @@ func ndpFrame(m ndp.Message, source, group netip.Addr) (ethernetFrame, error) {
 	return ethernetFrame{payload: append(packet, body...), destination: multicastMAC(group)}, nil
 }
 
-// neighbourSolicitationFrame returns a neighbour solicitation for wanted. If the source is the unspecified
+// request returns a neighbour solicitation for wanted. If the source is the unspecified
 // address, the message has no link-layer address option (RFC 4861, section 4.3).
-func neighbourSolicitationFrame(ownMAC net.HardwareAddr, source, wanted netip.Addr) (ethernetFrame, error) {
+func (ndpProtocol) request(ownMAC net.HardwareAddr, source, wanted netip.Addr) (ethernetFrame, error) {
 	group, err := ndp.SolicitedNodeMulticast(wanted)
 	if err != nil {
 		return ethernetFrame{}, fmt.Errorf("make a neighbour solicitation for %s: %w", wanted, err)
@@ -64,12 +64,8 @@ func neighbourSolicitationFrame(ownMAC net.HardwareAddr, source, wanted netip.Ad
 	return ndpFrame(m, source, group)
 }
 
-func (ndpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
-	return neighbourSolicitationFrame(ownMAC, netip.IPv6Unspecified(), addr)
-}
-
-func (ndpProtocol) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error) {
-	return neighbourSolicitationFrame(ownMAC, addr, wanted)
+func (p ndpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
+	return p.request(ownMAC, netip.IPv6Unspecified(), addr)
 }
 
 func (ndpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {

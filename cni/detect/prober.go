@@ -16,27 +16,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// macLen is the length of an Ethernet address in bytes.
 const macLen = 6
 
-// prober sends probes from one interface of a pod.
 type prober struct {
 	podNetns ns.NetNS
 	link     netlink.Link
 }
 
-// openProber opens the pod's namespace and sets the interface up.
-func openProber(netnsPath, ifname string) (*prober, error) {
-	pod, err := netns.Open(netnsPath)
-	if err != nil {
-		return nil, err
-	}
+// withProber sets the pod's interface up, waits until it passes frames, and calls use. Each error begins with action
+// and the interface's name.
+func withProber(ctx context.Context, action, path, ifname string, use func(*prober) error) error {
+	pod, err := netns.Open(path)
 	s := &prober{podNetns: pod}
-	if err := pod.Do(func(ns.NetNS) error { return s.findAndSetLinkUp(ifname) }); err != nil {
-		s.close()
-		return nil, err
+	if err == nil {
+		defer pod.Close()
+		err = pod.Do(func(ns.NetNS) error { return s.findAndSetLinkUp(ifname) })
 	}
-	return s, nil
+	if err != nil {
+		return fmt.Errorf("%s %s in %s: %w", action, ifname, path, err)
+	}
+	if err = s.awaitCarrier(ctx); err == nil {
+		err = use(s)
+	}
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", action, ifname, err)
+	}
+	return nil
 }
 
 // findAndSetLinkUp finds the interface and sets it up, on a thread in the pod's namespace.
@@ -63,18 +68,12 @@ func (s *prober) findAndSetLinkUp(ifname string) (err error) {
 
 func (s *prober) mac() net.HardwareAddr { return s.link.Attrs().HardwareAddr }
 
-// close closes the namespace.
-func (s *prober) close() { s.podNetns.Close() }
-
 // awaitCarrier waits until the link passes frames. It returns ErrNoCarrier after carrierTimeout.
 func (s *prober) awaitCarrier(ctx context.Context) error {
 	if s.passesFrames(s.link) {
 		return nil
 	}
-	over := time.NewTimer(carrierTimeout)
-	defer over.Stop()
-	tick := time.NewTicker(probeInterval / 50)
-	defer tick.Stop()
+	over, tick := time.After(carrierTimeout), time.Tick(probeInterval/50)
 	for {
 		link, err := s.readLink()
 		if err != nil || s.passesFrames(link) {
@@ -83,14 +82,13 @@ func (s *prober) awaitCarrier(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-over.C:
+		case <-over:
 			return ErrNoCarrier
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }
 
-// readLink returns the present state of the interface.
 func (s *prober) readLink() (link netlink.Link, err error) {
 	err = s.podNetns.Do(func(ns.NetNS) error {
 		link, err = netlink.LinkByIndex(s.link.Attrs().Index)
@@ -196,10 +194,9 @@ func (s packetSockets) sendUntilAnswered(ctx context.Context, f ethernetFrame, m
 			return nil, err
 		}
 		listening.Go(func() { receiveUntilMatch(conn, match, found) })
-		defer conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past stops receive.
+		defer conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past stops receiveUntilMatch.
 	}
-	timer := time.NewTicker(probeInterval)
-	defer timer.Stop()
+	tick := time.Tick(probeInterval)
 	for range maxSends {
 		if err := s.send(f); err != nil {
 			return nil, err
@@ -207,7 +204,7 @@ func (s packetSockets) sendUntilAnswered(ctx context.Context, f ethernetFrame, m
 		select {
 		case mac := <-found:
 			return mac, nil
-		case <-timer.C:
+		case <-tick:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
