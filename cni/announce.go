@@ -32,7 +32,7 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, answer *AddResul
 	if err := pod.Do(func(ns.NetNS) error {
 		// The pod works without these settings, so errors are ignored.
 		_ = announce.LaterChanges(args.IfName)
-		if answer.hasIPv6AddressWithoutGateway() {
+		if slices.ContainsFunc(answer.Addresses, func(a Address) bool { return a.Prefix.Addr().Is6() && !a.Gateway.IsValid() }) {
 			// Main plugins wait for duplicate address detection only if there is an IPv6 gateway. Without one,
 			// the pod would be Ready for a second or two with an address that it cannot use yet, and nothing
 			// would report a duplicate.
@@ -50,8 +50,4 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, answer *AddResul
 func leavesAnnouncingToCoordinator(conf []byte) bool {
 	var keys struct{ IPAM struct{ Announce *bool } }
 	return json.Unmarshal(conf, &keys) == nil && keys.IPAM.Announce != nil && !*keys.IPAM.Announce
-}
-
-func (r *AddResult) hasIPv6AddressWithoutGateway() bool {
-	return slices.ContainsFunc(r.Addresses, func(a Address) bool { return a.Prefix.Addr().Is6() && !a.Gateway.IsValid() })
 }

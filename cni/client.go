@@ -35,24 +35,13 @@ type Client struct {
 // Add requests the addresses of an interface. The result has at least one
 // address, and its prefixes are valid.
 func (c *Client) Add(ctx context.Context, request AddRequest) (*AddResult, error) {
-	var result AddResult
-	if err := c.sendWithRetries(ctx, "POST", PathAdd, request, &result); err != nil {
-		return nil, err
-	}
-	if err := result.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %s on %s: %w", ErrNotUnderstood, PathAdd, c.Socket, err)
-	}
-	return &result, nil
+	return fetch[AddResult](ctx, c, "POST", PathAdd, request)
 }
 
 // Conflict tells the agent that other hosts use addresses that it has assigned. The result says whether the
 // agent has quarantined these addresses.
 func (c *Client) Conflict(ctx context.Context, request ConflictRequest) (*ConflictResult, error) {
-	var result ConflictResult
-	if err := c.sendWithRetries(ctx, "POST", PathConflict, request, &result); err != nil {
-		return nil, err
-	}
-	return &result, nil
+	return fetch[ConflictResult](ctx, c, "POST", PathConflict, request)
 }
 
 // Del releases the addresses of an interface. It succeeds if there are none.
@@ -73,11 +62,21 @@ func (c *Client) GC(ctx context.Context, request GCRequest) error {
 
 // Status returns whether the agent can serve an ADD.
 func (c *Client) Status(ctx context.Context) (*Status, error) {
-	var status Status
-	if err := c.sendWithRetries(ctx, "GET", PathStatus, nil, &status); err != nil {
+	return fetch[Status](ctx, c, "GET", PathStatus, nil)
+}
+
+// Release asks the agent to release an address.
+func (c *Client) Release(ctx context.Context, request ReleaseRequest) (*ReleaseResult, error) {
+	return fetch[ReleaseResult](ctx, c, "POST", PathRelease, request)
+}
+
+// fetch sends a request whose response has a body.
+func fetch[Answer any](ctx context.Context, c *Client, method, path string, request any) (*Answer, error) {
+	var answer Answer
+	if err := c.sendWithRetries(ctx, method, path, request, &answer); err != nil {
 		return nil, err
 	}
-	return &status, nil
+	return &answer, nil
 }
 
 // sendWithRetries sends a request and retries it for up to c.Patience. It decodes the response into answer, unless
@@ -90,35 +89,27 @@ func (c *Client) sendWithRetries(ctx context.Context, method, path string, reque
 			return fmt.Errorf("encode the request to %s: %w", path, err)
 		}
 	}
+	var pauses backoff.BackOff = &backoff.StopBackOff{}
+	if c.Patience > 0 {
+		// The pauses are short, since a restarted agent answers within seconds.
+		pauses = backoff.NewExponentialBackOff(
+			backoff.WithInitialInterval(50*time.Millisecond),
+			backoff.WithMaxInterval(500*time.Millisecond),
+			backoff.WithMaxElapsedTime(c.Patience))
+	}
 	// The error of the last attempt is kept, because backoff.Retry would report only "context deadline
 	// exceeded".
 	var last error
-	if err := backoff.Retry(func() error {
-		last = c.sendOnce(ctx, method, path, body, answer)
-		if errors.Is(last, ErrNoAnswer) {
+	_ = backoff.Retry(func() error {
+		if last = c.sendOnce(ctx, method, path, body, answer); errors.Is(last, ErrNoAnswer) {
 			return last
 		}
-		return backoff.Permanent(last)
-	}, c.retryBackOff(ctx)); err != nil {
-		return last
-	}
-	return nil
+		return nil
+	}, backoff.WithContext(pauses, ctx))
+	return last
 }
 
-// retryBackOff returns the pauses between attempts. They are short, since a
-// restarted agent answers within seconds.
-func (c *Client) retryBackOff(ctx context.Context) backoff.BackOff {
-	if c.Patience <= 0 {
-		return backoff.WithContext(&backoff.StopBackOff{}, ctx)
-	}
-	return backoff.WithContext(backoff.NewExponentialBackOff(
-		backoff.WithInitialInterval(50*time.Millisecond),
-		backoff.WithMaxInterval(500*time.Millisecond),
-		backoff.WithMaxElapsedTime(c.Patience),
-	), ctx)
-}
-
-// sendOnce sends the request once.
+// sendOnce also validates an answer that has a method for that.
 func (c *Client) sendOnce(ctx context.Context, method, path string, body []byte, answer any) error {
 	response, err := roundTrip(ctx, c.Socket, method, path, body)
 	if err != nil {
@@ -130,7 +121,11 @@ func (c *Client) sendOnce(ctx context.Context, method, path string, body []byte,
 	if answer == nil {
 		return nil
 	}
-	if err := json.Unmarshal(response.body, answer); err != nil {
+	err = json.Unmarshal(response.body, answer)
+	if checked, ok := answer.(interface{ validate() error }); ok && err == nil {
+		err = checked.validate()
+	}
+	if err != nil {
 		return fmt.Errorf("%w: %s on %s: %w", ErrNotUnderstood, path, c.Socket, err)
 	}
 	return nil
@@ -156,7 +151,6 @@ func (c *Client) noAnswerError(err error) error {
 	return fmt.Errorf("%w on %s: %w", ErrNoAnswer, c.Socket, err)
 }
 
-// responseError converts a response with a status other than 2xx to an error.
 func (c *Client) responseError(path string, response *httpResponse) error {
 	const serviceUnavailable = 503 // PathAdd documents this status.
 	var agentErr Error

@@ -1,6 +1,7 @@
 package cni
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -63,7 +64,7 @@ type ipamConfig struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool"`
 	MatchMasterSubnet bool     `json:"match_master_subnet"`
-	// CleanGateway is nil if the key is missing. The keys of a former IPAM then decide (formerresult.go).
+	// CleanGateway is nil if the key is missing. The keys of a former IPAM then decide (former.go).
 	CleanGateway *bool `json:"clean_gateway"`
 	// Socket is DefaultSocket if the key is missing.
 	Socket string `json:"ipam_unix_socket_path"`
@@ -80,9 +81,7 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig, `the network configuration has no "ipam"`,
 			`spiderpool is an IPAM plugin: set {"ipam":{"type":"spiderpool"}} in the configuration of a main plugin such as macvlan`)
 	}
-	if conf.IPAM.Socket == "" {
-		conf.IPAM.Socket = DefaultSocket
-	}
+	conf.IPAM.Socket = cmp.Or(conf.IPAM.Socket, DefaultSocket)
 	if !filepath.IsAbs(conf.IPAM.Socket) {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig,
 			fmt.Sprintf("ipam_unix_socket_path %q is not an absolute path", conf.IPAM.Socket),

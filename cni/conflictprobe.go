@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/containernetworking/cni/pkg/types"
@@ -18,12 +18,11 @@ import (
 // at most.
 const maxIPConflictRetries = 3
 
-// ipConflictAdvice tells the user how to resolve an IP conflict.
 const ipConflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
 
 // addWithoutConflict requests addresses from the agent until it gets some that no other host uses. It probes
 // an address only if the agent asks for detection, and only on a link that is up.
-func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network, netns string) (*AddResult, error) {
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network) (*AddResult, error) {
 	// The MTU comes first, because the pod's port may be lowering it while the agent looks for an address.
 	if err := network.KeepBridgeMTU(ctx); err != nil {
 		return nil, err
@@ -39,7 +38,7 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 				return nil, err
 			}
 		}
-		found, err := probeAddressesAndGateways(ctx, &request, answer, netns)
+		found, err := probeAddressesAndGateways(ctx, answer, request.Netns, request.Interface)
 		if err != nil {
 			return nil, err
 		}
@@ -47,21 +46,21 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 		if len(conflicts) == 0 {
 			return answer, unreachable
 		}
+		used = append(used, conflicts...)
 		result, err := agent.Conflict(ctx, ConflictRequest{Attachment: request.Attachment, Conflicts: conflicts})
 		if err != nil {
-			return nil, withEarlierConflicts(append(used, conflicts...), err)
+			return nil, withEarlierConflicts(used, err)
 		}
 		if !result.SetAside {
 			return nil, conflictError(conflicts, result.Reason)
 		}
-		used = append(used, conflicts...)
 	}
 	return nil, conflictError(used, "these addresses are quarantined, and the request is retried")
 }
 
 // probeAddressesAndGateways runs the conflict and gateway detection that the agent asks for. It returns no
 // findings if the link does not exist yet or does not use ARP.
-func probeAddressesAndGateways(ctx context.Context, request *AddRequest, answer *AddResult, netns string) ([]detect.Finding, error) {
+func probeAddressesAndGateways(ctx context.Context, answer *AddResult, netns, ifName string) ([]detect.Finding, error) {
 	var targets []detect.Target
 	for _, a := range answer.Addresses {
 		target := detect.Target{Addr: a.Prefix.Addr(), Conflict: a.ConflictDetection}
@@ -75,7 +74,7 @@ func probeAddressesAndGateways(ctx context.Context, request *AddRequest, answer 
 	if len(targets) == 0 {
 		return nil, nil
 	}
-	found, err := detect.Probe(ctx, netns, request.Interface, targets)
+	found, err := detect.Probe(ctx, netns, ifName, targets)
 	if errors.Is(err, detect.ErrNoLink) || errors.Is(err, detect.ErrNoNeighbours) {
 		return nil, nil
 	}
@@ -97,7 +96,8 @@ func conflictsOrGatewayError(answer *AddResult, findings []detect.Finding) (conf
 			conflicts = append(conflicts, Conflict{Address: f.Addr, MAC: f.UsedBy.String()})
 		}
 		if f.NoGateway {
-			silent = append(silent, describeGateway(answer, f.Addr))
+			a := answer.Addresses[slices.IndexFunc(answer.Addresses, func(a Address) bool { return a.Prefix.Addr() == f.Addr })]
+			silent = append(silent, fmt.Sprintf("%s of pool %s", a.Gateway, a.Pool))
 		}
 	}
 	if len(conflicts) > 0 || len(silent) == 0 {
@@ -110,17 +110,6 @@ func conflictsOrGatewayError(answer *AddResult, findings []detect.Finding) (conf
 	}
 }
 
-// describeGateway describes the gateway of an address, as in "10.6.0.1 of pool a".
-func describeGateway(answer *AddResult, addr netip.Addr) string {
-	for _, a := range answer.Addresses {
-		if a.Prefix.Addr() == addr {
-			return fmt.Sprintf("%s of pool %s", a.Gateway, a.Pool)
-		}
-	}
-	return "of " + addr.String()
-}
-
-// conflictError returns the error with which an ADD fails because other hosts use its addresses.
 func conflictError(conflicts []Conflict, reason string) error {
 	details := ipConflictAdvice
 	if reason != "" {

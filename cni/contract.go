@@ -33,6 +33,9 @@ const (
 
 	PathCoordination = "/v1/coordination" // POST CoordinationRequest: 200 Coordination
 
+	// PathRelease is the path at which operators POST a ReleaseRequest and get 200 with a ReleaseResult. No
+	// plugin uses it.
+	PathRelease = "/v1/release"
 	// PathJournal answers GET with the entries of the node's journal, for operators and tests. Each entry is
 	// a lease.Entry.
 	PathJournal = "/v1/journal"
@@ -224,6 +227,22 @@ type GCRequest struct {
 type ValidAttachment struct {
 	ContainerID string `json:"containerID"`
 	Interface   string `json:"interface"`
+}
+
+// ReleaseRequest asks an agent to release an address that its node leases, although no CNI DEL has arrived
+// for the address.
+type ReleaseRequest struct {
+	Address netip.Addr `json:"address"`
+	// DryRun only asks whether the agent would release the address.
+	DryRun bool `json:"dryRun,omitempty"`
+}
+
+// ReleaseResult says whether the agent has released the address of a ReleaseRequest, and why.
+type ReleaseResult struct {
+	// Released is set if the agent has released the address or, in a dry run, would release it.
+	Released bool `json:"released"`
+	// Reason names the pod or sandbox that still needs the address, or describes what the agent released.
+	Reason string `json:"reason"`
 }
 
 // Status says whether the agent can serve an ADD (CNI spec, STATUS).

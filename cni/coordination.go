@@ -67,17 +67,9 @@ type PolicyRoute struct {
 // Coordination returns the coordinator's settings for a pod. The result has a
 // mode, and its prefixes and routes are valid.
 func (c *Client) Coordination(ctx context.Context, request CoordinationRequest) (*Coordination, error) {
-	var result Coordination
-	if err := c.sendWithRetries(ctx, "POST", PathCoordination, request, &result); err != nil {
-		return nil, err
-	}
-	if err := result.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %s on %s: %w", ErrNotUnderstood, PathCoordination, c.Socket, err)
-	}
-	return &result, nil
+	return fetch[Coordination](ctx, c, "POST", PathCoordination, request)
 }
 
-// validate returns an error if the settings have no mode or an invalid address.
 func (c *Coordination) validate() error {
 	if c.Mode == "" {
 		return errors.New("the answer has no mode")
@@ -98,8 +90,6 @@ func (c *Coordination) validate() error {
 	return nil
 }
 
-// isValidUnmappedZonelessAddr reports whether the address is valid, not an IPv4-mapped IPv6
-// address, and has no zone.
 func isValidUnmappedZonelessAddr(addr netip.Addr) bool {
 	return addr.IsValid() && !addr.Is4In6() && addr.Zone() == ""
 }

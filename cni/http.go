@@ -21,7 +21,6 @@ import (
 // take a few hundred bytes.
 const maxResponseBytes = 1 << 20
 
-// httpResponse holds the status and body of the agent's HTTP response.
 type httpResponse struct {
 	status int
 	// statusText is the status code with its reason phrase, as in "502 Bad Gateway".
@@ -39,19 +38,15 @@ func roundTrip(ctx context.Context, socket, method, path string, body []byte) (*
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(0, 0)) })()
-	answer, err := writeRequestAndReadResponse(conn, method, path, body)
+	head := fmt.Sprintf("%s %s HTTP/1.0\r\nHost: holdfast\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", method, path, len(body))
+	var answer *httpResponse
+	if _, err = conn.Write(append([]byte(head), body...)); err == nil {
+		answer, err = readResponse(conn)
+	}
 	if err != nil && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	return answer, err
-}
-
-func writeRequestAndReadResponse(conn io.ReadWriter, method, path string, body []byte) (*httpResponse, error) {
-	head := fmt.Sprintf("%s %s HTTP/1.0\r\nHost: holdfast\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", method, path, len(body))
-	if _, err := conn.Write(append([]byte(head), body...)); err != nil {
-		return nil, err
-	}
-	return readResponse(conn)
 }
 
 // readResponse reads a status line, headers and a body (RFC 1945, section 6).

@@ -11,6 +11,8 @@ import (
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
+
+	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 )
 
 // Versions returns the versions of the CNI specification that the plugins of this module support: 0.3.0,
@@ -74,7 +76,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 	cleanGateway := cmp.Or(conf.IPAM.CleanGateway, &isCleanGatewayImplied)
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	link := describeUplink(args)
+	link := uplink.Describe(args.StdinData, args.Netns, args.IfName)
 	answer, err := addWithoutConflict(ctx, conf.newAgentClient(AddPatience), AddRequest{
 		Attachment:          Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
 		Network:             conf.Name,
@@ -90,7 +92,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		Chosen:              append(static, former.ranges.Static()...),
 		Ranges:              former.ranges,
 		Routes:              former.competing,
-	}, link, args.Netns)
+	}, link)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")
 	}
@@ -182,8 +184,16 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 // verb STATUS fails.
 func (c *Client) Ready(ctx context.Context) error {
 	status, err := c.Status(ctx)
+	if cause, ok := errors.AsType[*Error](err); ok {
+		code := types.ErrPluginNotAvailable
+		if cause.Code == types.ErrLimitedConnectivity {
+			code = cause.Code
+		}
+		return types.NewError(code, cause.Message, cause.Details)
+	}
 	if err != nil {
-		return toStatusVerbError(err)
+		return types.NewError(types.ErrPluginNotAvailable, err.Error(),
+			"no pod can start on this node until it does: check that the agent's pod on this node is running, and read its log")
 	}
 	if !status.Ready {
 		return types.NewError(types.ErrPluginNotAvailable,
@@ -192,7 +202,6 @@ func (c *Client) Ready(ctx context.Context) error {
 	return nil
 }
 
-// newAgentClient returns a client for the agent that the configuration names.
 func (c *networkConfig) newAgentClient(patience time.Duration) *Client {
 	return &Client{Socket: c.IPAM.Socket, Patience: patience}
 }
@@ -201,11 +210,8 @@ func (c *networkConfig) newAgentClient(patience time.Duration) *Client {
 // the pod stays empty, because the container ID and the interface name suffice. An error here would make
 // every retry of the DEL fail too.
 func attachmentOf(args *skel.CmdArgs) Attachment {
-	attachment := Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
-	if pod, err := ParsePod(args.Args); err == nil {
-		attachment.Pod = pod
-	}
-	return attachment
+	pod, _ := ParsePod(args.Args)
+	return Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod}
 }
 
 // Printable converts an error of a [Client] to a CNI error that the plugin can print. An [Error] that the
@@ -227,18 +233,4 @@ func Printable(err error, prefix string) error {
 	default:
 		return types.NewError(types.ErrInternal, prefix+err.Error(), "")
 	}
-}
-
-// toStatusVerbError converts an error of a [Client] to the error of the STATUS verb. The code is 50 (plugin not
-// available), unless the agent returned 51 (limited connectivity).
-func toStatusVerbError(err error) error {
-	if cause, ok := errors.AsType[*Error](err); ok {
-		code := types.ErrPluginNotAvailable
-		if cause.Code == types.ErrLimitedConnectivity {
-			code = cause.Code
-		}
-		return types.NewError(code, cause.Message, cause.Details)
-	}
-	return types.NewError(types.ErrPluginNotAvailable, err.Error(),
-		"no pod can start on this node until it does: check that the agent's pod on this node is running, and read its log")
 }

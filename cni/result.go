@@ -3,7 +3,6 @@ package cni
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 
 	"github.com/containernetworking/cni/pkg/types"
@@ -11,7 +10,6 @@ import (
 	"go4.org/netipx"
 )
 
-// validate returns an error if the result has no address or an invalid one.
 func (r *AddResult) validate() error {
 	if len(r.Addresses) == 0 {
 		return errors.New("the answer has no address")
@@ -43,20 +41,15 @@ func (r *AddResult) Result() *current.Result {
 	for _, address := range r.Addresses {
 		result.IPs = append(result.IPs, &current.IPConfig{
 			Address: *netipx.PrefixIPNet(address.Prefix),
-			Gateway: toNetIP(address.Gateway),
+			Gateway: address.Gateway.AsSlice(),
 		})
 	}
 	for _, route := range r.Routes {
 		result.Routes = append(result.Routes, &types.Route{
 			Dst: *netipx.PrefixIPNet(route.Destination),
-			GW:  toNetIP(route.Gateway),
+			GW:  route.Gateway.AsSlice(),
 			MTU: route.MTU, AdvMSS: route.AdvMSS, Priority: route.Priority, Table: route.Table, Scope: route.Scope,
 		})
 	}
 	return result
-}
-
-// toNetIP converts an address to a net.IP. The zero Addr becomes nil, which the CNI types omit.
-func toNetIP(addr netip.Addr) net.IP {
-	return addr.AsSlice()
 }

@@ -36,8 +36,11 @@ func (c *networkConfig) staticAddresses(args string) ([]netip.Addr, error) {
 			if text = strings.TrimSpace(text); text == "" {
 				continue
 			}
-			addr, err := parseAddress(text)
-			if err != nil {
+			addr, _ := netip.ParseAddr(text)
+			if prefix, err := netip.ParsePrefix(text); err == nil {
+				addr = prefix.Addr() // The pod gets the pool's prefix length.
+			}
+			if !isValidUnmappedZonelessAddr(addr) {
 				return nil, types.NewError(types.ErrInvalidNetworkConfig, fmt.Sprintf("%s: %s has %q", AddFailed, from.where, text),
 					"want an address like 10.6.0.11 or 10.6.0.11/16")
 			}
@@ -67,17 +70,4 @@ func extractIPsFromJSON(object json.RawMessage, path ...string) []string {
 		return nil
 	}
 	return texts
-}
-
-// parseAddress parses an address and discards its prefix length, if any: the pod gets the pool's prefix
-// length.
-func parseAddress(text string) (netip.Addr, error) {
-	addr, err := netip.ParseAddr(text)
-	if prefix, other := netip.ParsePrefix(text); other == nil {
-		addr, err = prefix.Addr(), nil
-	}
-	if err == nil && !isValidUnmappedZonelessAddr(addr) {
-		err = fmt.Errorf("%s has a zone or is an IPv4-mapped IPv6 address", addr)
-	}
-	return addr, err
 }

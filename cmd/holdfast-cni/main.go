@@ -73,15 +73,17 @@ func run(args []string) int {
 	if !calledAsPlugin && len(args) > 1 && args[1] == nodeNetworkCommand {
 		return runNodeNetwork(args[2:])
 	}
+	ipam := skel.CNIFuncs{Add: withContext(cni.Add), Del: withContext(cni.Del), Check: withContext(cni.Check), GC: withContext(cni.GC), Status: withContext(cni.Ready)}
 	switch role {
 	case "spiderpool":
-		return runCNICommand(role, ipamCNIFuncs(context.Background()))
+		return runCNICommand(role, ipam)
 	case "holdfast-quiet":
-		verbs := ipamCNIFuncs(context.Background())
-		verbs.Add = func(args *skel.CmdArgs) error { return quiet.Add(context.Background(), args) }
-		return runCNICommand(role, verbs)
+		ipam.Add = withContext(quiet.Add)
+		return runCNICommand(role, ipam)
 	case "coordinator":
-		return runCNICommand(role, coordinatorCNIFuncs(context.Background()))
+		return runCNICommand(role, skel.CNIFuncs{
+			Add: withContext(coordinator.Add), Del: coordinator.Del, Check: withContext(coordinator.Check), GC: coordinator.GC, Status: withContext(coordinator.Ready),
+		})
 	case "ifacer":
 		return runCNICommand(role, skel.CNIFuncs{Add: ifacer.Add, Del: ifacer.Del, Check: ifacer.Check, GC: ifacer.GC, Status: ifacer.Ready})
 	}
@@ -89,7 +91,7 @@ func run(args []string) int {
 		return printError(types.NewError(types.ErrInvalidNetworkConfig, fmt.Sprintf("Holdfast has no CNI plugin %q", role),
 			"set the type in the network configuration to spiderpool (for ipam), coordinator or ifacer (in a chain), and install the plugin under that name"))
 	}
-	if len(args) > 1 && isHelpFlag(args[1]) {
+	if len(args) > 1 && (args[1] == "--help" || args[1] == "-h") {
 		fmt.Print(help)
 		return 0
 	}
@@ -97,28 +99,9 @@ func run(args []string) int {
 	return 2
 }
 
-func isHelpFlag(arg string) bool { return arg == "--help" || arg == "-h" }
-
-// ipamCNIFuncs returns the handlers of ADD, DEL and the other CNI commands for the IPAM plugin "spiderpool".
-func ipamCNIFuncs(ctx context.Context) skel.CNIFuncs {
-	return skel.CNIFuncs{
-		Add:    func(args *skel.CmdArgs) error { return cni.Add(ctx, args) },
-		Del:    func(args *skel.CmdArgs) error { return cni.Del(ctx, args) },
-		Check:  func(args *skel.CmdArgs) error { return cni.Check(ctx, args) },
-		GC:     func(args *skel.CmdArgs) error { return cni.GC(ctx, args) },
-		Status: func(args *skel.CmdArgs) error { return cni.Ready(ctx, args) },
-	}
-}
-
-// coordinatorCNIFuncs returns the handlers of ADD, DEL and the other CNI commands for the plugin "coordinator".
-func coordinatorCNIFuncs(ctx context.Context) skel.CNIFuncs {
-	return skel.CNIFuncs{
-		Add:    func(args *skel.CmdArgs) error { return coordinator.Add(ctx, args) },
-		Del:    coordinator.Del,
-		Check:  func(args *skel.CmdArgs) error { return coordinator.Check(ctx, args) },
-		GC:     coordinator.GC,
-		Status: func(args *skel.CmdArgs) error { return coordinator.Ready(ctx, args) },
-	}
+// withContext adapts the handler of a CNI command to package skel, which passes no context.
+func withContext(verb func(context.Context, *skel.CmdArgs) error) func(*skel.CmdArgs) error {
+	return func(args *skel.CmdArgs) error { return verb(context.Background(), args) }
 }
 
 // runCNICommand runs the handler for the CNI command in CNI_COMMAND, and returns the exit code. The network
