@@ -3,10 +3,13 @@
 package ifacer
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/cenkalti/backoff/v4"
 	"github.com/vishvananda/netlink"
 )
 
@@ -19,8 +22,18 @@ const driversBondName = "bond0"
 // members. A bond that is up is in use, perhaps created by an administrator, and is never changed.
 func (b *bondConfig) findExisting(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	link := nodeLinks.byName(b.Name)
-	if err := b.checkMembersNotEnslavedElsewhere(nodeLinks, link, members); err != nil || link == nil {
-		return nil, err
+	for _, member := range members {
+		attrs := member.Attrs()
+		inThisBond := link != nil && attrs.MasterIndex == link.Attrs().Index
+		if attrs.MasterIndex == 0 || inThisBond {
+			continue
+		}
+		master := nodeLinks.nameOfIndex(attrs.MasterIndex)
+		return nil, configError(fmt.Sprintf("%s belongs to %s on this node, and the network wants it in the bond %s", attrs.Name, master, b.Name),
+			fmt.Sprintf("make %s the network's only master, or remove %s from it with `ip link set %s nomaster`", master, attrs.Name, attrs.Name))
+	}
+	if link == nil {
+		return nil, nil
 	}
 	existing, ok := link.(*netlink.Bond)
 	if !ok {
@@ -41,25 +54,8 @@ func (b *bondConfig) findExisting(nodeLinks links, members []netlink.Link) (netl
 	return existing, nil
 }
 
-// mismatchAdvice tells the user what to do about a bond that differs from the network's settings.
 func (b *bondConfig) mismatchAdvice() string {
 	return fmt.Sprintf("give all networks the same settings for %s, choose another name for it, or, if no pod uses it, remove it with `ip link delete %s`", b.Name, b.Name)
-}
-
-// checkMembersNotEnslavedElsewhere returns an error if a member is enslaved to an interface other than
-// bondLink. bondLink is nil if the bond does not exist yet.
-func (b *bondConfig) checkMembersNotEnslavedElsewhere(nodeLinks links, bondLink netlink.Link, members []netlink.Link) error {
-	for _, member := range members {
-		attrs := member.Attrs()
-		inThisBond := bondLink != nil && attrs.MasterIndex == bondLink.Attrs().Index
-		if attrs.MasterIndex == 0 || inThisBond {
-			continue
-		}
-		master := nodeLinks.nameOfIndex(attrs.MasterIndex)
-		return configError(fmt.Sprintf("%s belongs to %s on this node, and the network wants it in the bond %s", attrs.Name, master, b.Name),
-			fmt.Sprintf("make %s the network's only master, or remove %s from it with `ip link set %s nomaster`", master, attrs.Name, attrs.Name))
-	}
-	return nil
 }
 
 // checkHasAllMembers reports whether the bond has all members. It returns an error if the bond has additional
@@ -99,30 +95,19 @@ func (b *bondConfig) checkOptionsMatch(nodeLinks links, existing *netlink.Bond, 
 		case key != primaryOptionKey:
 			want, have = options[key].get(b.desired), options[key].get(existing)
 		case complete:
-			want, have = b.desiredPrimaryName(nodeLinks), nodeLinks.primaryNameOf(existing)
+			want, have = b.primary, "none"
+			if link := nodeLinks.byName(b.primary); link != nil {
+				want = link.Attrs().Name // The option may use an alternative name (altname).
+			}
+			if existing.Primary > 0 {
+				have = nodeLinks.nameOfIndex(existing.Primary)
+			}
 		}
 		if want != have {
 			return configError(fmt.Sprintf("the bond %s of this node has %s=%s, and the network wants %s=%s", b.Name, key, have, key, want), b.mismatchAdvice())
 		}
 	}
 	return nil
-}
-
-// desiredPrimaryName returns the kernel's name for the interface in the bonding option "primary". The option
-// itself may use an alternative name (altname) of the interface.
-func (b *bondConfig) desiredPrimaryName(nodeLinks links) string {
-	if link := nodeLinks.byName(b.primary); link != nil {
-		return link.Attrs().Name
-	}
-	return b.primary
-}
-
-// primaryNameOf returns the name of an existing bond's primary interface, or "none".
-func (l links) primaryNameOf(existing *netlink.Bond) string {
-	if existing.Primary > 0 {
-		return l.nameOfIndex(existing.Primary)
-	}
-	return "none"
 }
 
 // isDriversBond reports whether a link is as the bonding driver creates it by itself, apart from what is on top of it.
@@ -137,21 +122,17 @@ func (l links) isDriversBond(link netlink.Link) bool {
 
 // ensureBond returns the bond, which it creates or completes if necessary. The bond may be down.
 func (n *nodeNetns) ensureBond(b *bondConfig, members links, needsLinkLocal bool) (netlink.Link, error) {
-	find := func(nodeLinks links) (netlink.Link, error) { return b.findExistingWithFreshMembers(nodeLinks, members) }
-	return n.findOrCreateLink(find, func() error { return n.assembleBond(b, members, needsLinkLocal) })
-}
-
-// findExistingWithFreshMembers returns the existing bond as findExisting does, after replacing members by
-// their current versions in nodeLinks. It fails if a member has disappeared.
-func (b *bondConfig) findExistingWithFreshMembers(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
-	current := make([]netlink.Link, len(members))
-	for i, member := range members {
-		current[i] = nodeLinks.byIndex(member.Attrs().Index)
-		if current[i] == nil {
-			return nil, syscallError("create the bond "+b.Name, fmt.Errorf("%s has just disappeared", member.Attrs().Name))
+	find := func(nodeLinks links) (netlink.Link, error) {
+		current := make([]netlink.Link, len(members))
+		for i, member := range members {
+			current[i] = nodeLinks.byIndex(member.Attrs().Index)
+			if current[i] == nil {
+				return nil, syscallError("create the bond "+b.Name, fmt.Errorf("%s has just disappeared", member.Attrs().Name))
+			}
 		}
+		return b.findExisting(nodeLinks, current)
 	}
-	return b.findExisting(nodeLinks, current)
+	return n.findOrCreateLink(find, func() error { return n.assembleBond(b, members, needsLinkLocal) })
 }
 
 // assembleBond creates the bond if it is missing, and adds missing members.
@@ -177,6 +158,20 @@ func (n *nodeNetns) assembleBond(b *bondConfig, members links, needsLinkLocal bo
 	return nil
 }
 
+// addBond creates the bond, down and without members. It gets the smallest MTU of its members, because the
+// kernel applies the bond's MTU to all of them.
+func (n *nodeNetns) addBond(b *bondConfig, members links, needsLinkLocal bool) (netlink.Link, error) {
+	wants := *b.desired
+	wants.Name, wants.MTU, wants.Miimon = b.Name, members.smallestMTU(), b.miimonOfNewBond()
+	if primary := members.byName(b.primary); primary != nil {
+		wants.Primary = primary.Attrs().Index
+	}
+	if err := n.addLink(&wants, needsLinkLocal); err != nil {
+		return nil, syscallError(fmt.Sprintf("create the bond %s with mode %d (%s) and options %q", b.Name, b.Mode, b.desired.Mode, b.Options), err)
+	}
+	return &wants, nil
+}
+
 // loadBondingDriver makes the kernel load the driver, and removes the bond that the driver then creates by itself.
 func (n *nodeNetns) loadBondingDriver(before links) error {
 	attrs := netlink.NewLinkAttrs()
@@ -194,16 +189,34 @@ func (n *nodeNetns) loadBondingDriver(before links) error {
 	return nil
 }
 
-// addBond creates the bond, down and without members. It gets the smallest MTU of its members, because the
-// kernel applies the bond's MTU to all of them.
-func (n *nodeNetns) addBond(b *bondConfig, members links, needsLinkLocal bool) (netlink.Link, error) {
-	wants := *b.desired
-	wants.Name, wants.MTU, wants.Miimon = b.Name, members.smallestMTU(), b.miimonOfNewBond()
-	if primary := members.byName(b.primary); primary != nil {
-		wants.Primary = primary.Attrs().Index
+const (
+	// lacpTimeout is how long the ADD that sets an LACP bond up waits for the switch, and lacpPollInterval is the
+	// interval between two checks. A negotiation takes two seconds and a few messages (IEEE 802.1AX, Aggregate_Wait_Time).
+	lacpTimeout      = 4 * time.Second
+	lacpPollInterval = 50 * time.Millisecond
+	// lacpCollecting and lacpDistributing are the bits of a port's LACP state that say that it receives and sends frames.
+	lacpCollecting   = 1 << 4
+	lacpDistributing = 1 << 5
+)
+
+var errNegotiating = errors.New("the bond is still negotiating with the switch")
+
+// awaitLACP waits until the switch receives on all members of an LACP bond that has just been set up. Such a bond has a
+// carrier earlier, and loses the frames that announce its first pods. After lacpTimeout the ADD goes on, because a bond
+// also works with some of its members, and with a switch that does not answer.
+func (n *nodeNetns) awaitLACP(members links) {
+	isNegotiating := func(member netlink.Link) bool {
+		link, err := n.netlink.LinkByIndex(member.Attrs().Index)
+		if err != nil {
+			return false
+		}
+		port, ok := link.Attrs().Slave.(*netlink.BondSlave)
+		return ok && (port.AdActorOperPortState&lacpDistributing == 0 || port.AdPartnerOperPortState&lacpCollecting == 0)
 	}
-	if err := n.addLink(&wants, needsLinkLocal); err != nil {
-		return nil, syscallError(fmt.Sprintf("create the bond %s with mode %d (%s) and options %q", b.Name, b.Mode, b.desired.Mode, b.Options), err)
-	}
-	return &wants, nil
+	_ = backoff.Retry(func() error {
+		if slices.ContainsFunc(members, isNegotiating) {
+			return errNegotiating
+		}
+		return nil
+	}, backoff.WithMaxRetries(backoff.NewConstantBackOff(lacpPollInterval), uint64(lacpTimeout/lacpPollInterval)))
 }

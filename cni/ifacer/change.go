@@ -17,7 +17,6 @@ import (
 
 // This file has every change that the plugin makes to a node. Each change records how it is undone.
 
-// undoChanges undoes the recorded changes, the last one first.
 func (n *nodeNetns) undoChanges() (err error) {
 	for _, undo := range slices.Backward(n.undo) {
 		err = errors.Join(err, undo())
@@ -54,7 +53,6 @@ func (n *nodeNetns) removeDriversBond(bond netlink.Link) error {
 	return nil
 }
 
-// setLinkUp sets a link up, if it is down.
 func (n *nodeNetns) setLinkUp(link netlink.Link) error {
 	if isUp(link) {
 		return nil

@@ -1,6 +1,7 @@
 package ifacer
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -15,14 +16,12 @@ import (
 const (
 	// defaultBondName is used if bond.name is missing, as in Spiderpool.
 	defaultBondName = "sp_bond0"
-	// maxVLANID is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is
-	// reserved).
+	// maxVLANID is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is reserved).
 	maxVLANID = 4094
 	// maxIfNameLen is the maximum length of an interface name in bytes (IFNAMSIZ - 1).
 	maxIfNameLen = 15
 )
 
-// networkConfig is the network configuration of the plugin.
 type networkConfig struct {
 	types.PluginConf
 	// Interfaces is one interface of the node, or the members of a bond.
@@ -31,17 +30,16 @@ type networkConfig struct {
 	VlanID int `json:"vlanID"`
 	// Bond is required if Interfaces has more than one element.
 	Bond *bondConfig `json:"bond"`
-	// MainPlugin is a copy of the configuration of the network's main plugin, whose link is checked (uplink.go).
+	// MainPlugin is a copy of the configuration of the network's main plugin, whose link is checked.
 	// With MainPlugin, Interfaces may be empty.
 	MainPlugin map[string]json.RawMessage `json:"mainPlugin"`
 	// Socket is the path of the agent's socket. Empty means cni.DefaultSocket.
 	Socket string `json:"ipam_unix_socket_path"`
 
-	// podInterface is what MainPlugin creates on its master.
+	// podInterface is what MainPlugin creates on its master, or the zero value without MainPlugin.
 	podInterface podInterface
 }
 
-// bondConfig holds the settings of a network's bond.
 type bondConfig struct {
 	// Name is "sp_bond0" by default.
 	Name string `json:"name"`
@@ -67,14 +65,6 @@ type podInterface struct {
 	LinkInContainer bool   `json:"linkInContainer"`
 }
 
-// decodePodInterface returns the zero value if the network has no copy of its main plugin's configuration.
-func decodePodInterface(conf []byte) podInterface {
-	var keys struct{ MainPlugin podInterface }
-	// Other plugins may give these keys other types. The decoder skips such values and continues.
-	_ = json.Unmarshal(conf, &keys)
-	return keys.MainPlugin
-}
-
 // Validate returns an error for a configuration that is invalid on every node.
 // Errors are *types.Error.
 func Validate(conf []byte) error {
@@ -94,7 +84,10 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 			return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 		}
 	}
-	conf.podInterface = decodePodInterface(stdin)
+	var keys struct{ MainPlugin podInterface }
+	// Other plugins may give these keys other types. The decoder skips such values and continues.
+	_ = json.Unmarshal(stdin, &keys)
+	conf.podInterface = keys.MainPlugin
 	if conf.onlyChecksLink() {
 		return &conf, nil
 	}
@@ -141,16 +134,12 @@ func (c *networkConfig) validateBond() error {
 	case len(c.Interfaces) == 1:
 		return configError(`"bond" needs two interfaces or more, and "interfaces" has one`, `add interfaces, or remove "bond"`)
 	}
-	if c.Bond.Name == "" {
-		c.Bond.Name = defaultBondName
-	}
+	c.Bond.Name = cmp.Or(c.Bond.Name, defaultBondName)
 	if err := validateInterfaceName("bond.name", c.Bond.Name); err != nil {
 		return err
 	}
-	for i, name := range c.Interfaces {
-		if name == c.Bond.Name {
-			return configError(fmt.Sprintf("bond.name is %s, as is interfaces[%d]", name, i), "choose another name for the bond")
-		}
+	if i := slices.Index(c.Interfaces, c.Bond.Name); i >= 0 {
+		return configError(fmt.Sprintf("bond.name is %s, as is interfaces[%d]", c.Bond.Name, i), "choose another name for the bond")
 	}
 	if c.Bond.Mode < 0 || c.Bond.Mode >= int(netlink.BOND_MODE_UNKNOWN) {
 		return configError(fmt.Sprintf("bond.mode is %d", c.Bond.Mode), "use a mode of the Linux bonding driver: "+describeBondModes())
@@ -158,7 +147,6 @@ func (c *networkConfig) validateBond() error {
 	return c.Bond.parseOptions(c.Interfaces)
 }
 
-// describeBondModes lists the bonding modes by number.
 func describeBondModes() string {
 	var texts []string
 	for mode := netlink.BOND_MODE_BALANCE_RR; mode < netlink.BOND_MODE_UNKNOWN; mode++ {
@@ -174,7 +162,13 @@ func (c *networkConfig) validateVLAN() error {
 	if c.VlanID == 0 {
 		return nil
 	}
-	return validateVLANNameLength(c.vlanParentName(), c.VlanID)
+	parent := c.vlanParentName()
+	name := vlanName(parent, c.VlanID)
+	if len(name) <= maxIfNameLen {
+		return nil
+	}
+	return configError(fmt.Sprintf("the VLAN interface would be %s, a name of %d characters, and the kernel allows %d", name, len(name), maxIfNameLen),
+		fmt.Sprintf("give %s a name of %d characters at most on the nodes (by a systemd .link file or `ip link property add altname`), or create the VLAN interface on the nodes yourself and make it the network's master, without a VLAN", parent, maxIfNameLen-len(name)+len(parent)))
 }
 
 // vlanParentName returns the name of the VLAN interface's parent: the bond, or the single interface.
@@ -185,19 +179,7 @@ func (c *networkConfig) vlanParentName() string {
 	return c.Interfaces[0]
 }
 
-// vlanName returns the name of the VLAN interface on an interface or bond.
 func vlanName(parent string, id int) string { return fmt.Sprintf("%s.%d", parent, id) }
-
-// validateVLANNameLength returns an error if the name of the VLAN interface would be
-// longer than the kernel allows.
-func validateVLANNameLength(parent string, id int) error {
-	name := vlanName(parent, id)
-	if len(name) <= maxIfNameLen {
-		return nil
-	}
-	return configError(fmt.Sprintf("the VLAN interface would be %s, a name of %d characters, and the kernel allows %d", name, len(name), maxIfNameLen),
-		fmt.Sprintf("give %s a name of %d characters at most on the nodes (by a systemd .link file or `ip link property add altname`), or create the VLAN interface on the nodes yourself and make it the network's master, without a VLAN", parent, maxIfNameLen-len(name)+len(parent)))
-}
 
 // validateInterfaceName returns an error if the kernel would refuse the name (dev_valid_name) or treat it as
 // a pattern, as in "bond%d", which stands for the first free name of bond0, bond1 and so on.
@@ -211,7 +193,6 @@ func validateInterfaceName(key, name string) error {
 		fmt.Sprintf("use 1 to %d characters, without blank, slash, colon or percent sign", maxIfNameLen))
 }
 
-// configError returns the error of an invalid configuration.
 func configError(message, advice string) error {
 	return types.NewError(types.ErrInvalidNetworkConfig, message, advice)
 }

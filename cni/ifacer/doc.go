@@ -27,7 +27,6 @@
 //	change.go   the changes to the node, and how they are undone
 //	links.go    the node's interfaces
 //	uppers.go   the interfaces on top of them, also in pods
-//	uplink.go   the check of the main plugin's link
 //
 // The plugin runs for every pod. It lists the node's interfaces once, while it
 // holds a lock, and usually has nothing to do.
@@ -36,6 +35,5 @@
 //
 // A NIC that has learnt addresses or routes from IPv6 routers may join a new bond, unless it has the node's only
 // default route. When a bond of mode 4 is set up, starting pods wait up to four seconds until LACP has joined all its
-// NICs, because the switch would drop their announcements before that. A complete bond or VLAN interface stays if its
-// pod is refused, because NIC and switch would otherwise negotiate the link again at each of the kubelet's attempts.
+// NICs, because the switch would drop their announcements before that.
 package ifacer

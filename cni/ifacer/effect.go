@@ -57,7 +57,6 @@ func modesOfOption(key string) (modes []netlink.BondMode, isIgnored bool) {
 	return nil, false
 }
 
-// miimonOfNewBond returns the value of miimon with which the bond is created.
 func (b *bondConfig) miimonOfNewBond() int {
 	// The kernel refuses miimon beside either of the options of the ARP monitor.
 	if b.has("miimon") || b.desired.ArpInterval > 0 || b.desired.ArpValidate > 0 {

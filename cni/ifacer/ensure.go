@@ -3,8 +3,10 @@
 package ifacer
 
 import (
+	"errors"
 	"slices"
 
+	"github.com/containernetworking/cni/pkg/types"
 	"github.com/vishvananda/netlink"
 
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
@@ -34,7 +36,11 @@ func (c *networkConfig) ensureInterfaces(n *nodeNetns) error {
 	}
 	n.undo = nil
 	if err := c.completeInterfaces(n, has); err != nil {
-		return withCleanupError(err, n.undoChanges())
+		cleanupErr := n.undoChanges()
+		if first, ok := errors.AsType[*types.Error](err); ok && cleanupErr != nil {
+			return types.NewError(first.Code, first.Msg, first.Details+"; the cleanup failed too: "+cleanupErr.Error())
+		}
+		return err
 	}
 	// The lock is still held, so pods that start at the same time wait too.
 	if wasDown := has.parent == nil || !isUp(has.parent); wasDown && c.Bond != nil && c.Bond.desired.Mode == netlink.BOND_MODE_802_3AD {

@@ -3,8 +3,10 @@
 package ifacer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/containernetworking/cni/pkg/skel"
@@ -12,6 +14,8 @@ import (
 	current "github.com/containernetworking/cni/pkg/types/100"
 	"github.com/vishvananda/netlink"
 
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
@@ -24,9 +28,11 @@ func Add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	result, err := conf.resultForAddVerb()
-	if err != nil {
-		return err
+	result := conf.PrevResult
+	if result == nil {
+		if result, err = (&current.Result{CNIVersion: current.ImplementedSpecVersion}).GetAsVersion(conf.CNIVersion); err != nil {
+			return types.NewError(types.ErrIncompatibleCNIVersion, fmt.Sprintf("unsupported CNI version %q", conf.CNIVersion), err.Error())
+		}
 	}
 	switch {
 	case !conf.onlyChecksLink():
@@ -67,19 +73,6 @@ func GC(*skel.CmdArgs) error { return nil }
 // because an ADD on a working link depends on no other program.
 func Ready(*skel.CmdArgs) error { return nil }
 
-// resultForAddVerb returns the result that an ADD prints: prevResult, or an empty result.
-func (c *networkConfig) resultForAddVerb() (types.Result, error) {
-	if c.PrevResult != nil {
-		return c.PrevResult, nil
-	}
-	result, err := (&current.Result{CNIVersion: current.ImplementedSpecVersion}).GetAsVersion(c.CNIVersion)
-	if err != nil {
-		return nil, types.NewError(types.ErrIncompatibleCNIVersion, fmt.Sprintf("unsupported CNI version %q", c.CNIVersion),
-			err.Error())
-	}
-	return result, nil
-}
-
 // findConfiguredLinks returns the links that c.Interfaces names. It fails if a link is missing or is named twice.
 func (c *networkConfig) findConfiguredLinks(nodeLinks links) (links, error) {
 	var members links
@@ -100,7 +93,6 @@ func (c *networkConfig) findConfiguredLinks(nodeLinks links) (links, error) {
 	return members, nil
 }
 
-// missingMasterError returns the error for masters that the node lacks.
 func missingMasterError(names ...string) error {
 	nics := "those that `ip link` shows"
 	if all, err := nodeinfo.ReadLinks(); err == nil {
@@ -144,7 +136,6 @@ func (c *networkConfig) checkNodeInterfacesMatch(n *nodeNetns) error {
 	return checkLinkIsUp(link)
 }
 
-// missingInterfaceError returns the error with which CHECK reports that a bond or VLAN interface is gone.
 func missingInterfaceError(kind, name string) error {
 	return types.NewError(types.ErrInternal, fmt.Sprintf("the %s %s is missing on this node", kind, name),
 		"recreate the pod, which has lost its interface; the next ADD creates the missing one again")
@@ -157,4 +148,26 @@ func checkLinkIsUp(link netlink.Link) error {
 	name := link.Attrs().Name
 	return types.NewError(types.ErrInternal, fmt.Sprintf("the interface %s is down", name),
 		fmt.Sprintf("run `ip link set %s up`, or start another pod of the network on this node", name))
+}
+
+// guardUplink refuses a pod whose main plugin would attach it to a link that leads nowhere, and keeps the MTU
+// of the main plugin's bridge. Before the main plugin, a refusal changes nothing on the node.
+func (c *networkConfig) guardUplink(ctx context.Context, args *skel.CmdArgs) error {
+	ctx, cancel := context.WithTimeout(ctx, cni.AddTimeout)
+	defer cancel()
+	network := uplink.Describe(args.StdinData, args.Netns, args.IfName)
+	// The pod's gateway is not known here, so any address of the node on the bridge may be that gateway.
+	mayBeGateway := func(netip.Addr) bool { return true }
+	isEnabled := func() bool {
+		agent := cni.Client{Socket: cmp.Or(c.Socket, cni.DefaultSocket), Patience: cni.AddPatience}
+		status, err := agent.Status(ctx)
+		return err != nil || status.LinkDetection // If no agent answers, the setting's default applies.
+	}
+	if fault := network.Check(ctx, isEnabled, mayBeGateway); fault != nil {
+		return types.NewError(types.ErrTryAgainLater, fault.Problem, fault.Remedy)
+	}
+	if err := network.KeepBridgeMTU(ctx); err != nil {
+		return types.NewError(types.ErrInternal, err.Error(), "the request is retried")
+	}
+	return nil
 }

@@ -131,11 +131,8 @@ func (n *nodeNetns) checkVLANIsUnused(nodeLinks links, parent netlink.Link, id i
 	if !ok || bridge.VlanFiltering == nil || !*bridge.VlanFiltering {
 		return nil
 	}
-	var vlans map[int32][]*nl.BridgeVlanInfo
-	if _, err := netns.Dump(func() (_ []struct{}, err error) {
-		vlans, err = n.netlink.BridgeVlanList()
-		return nil, err
-	}); err != nil {
+	vlans, err := netns.Dump(n.netlink.BridgeVlanList)
+	if err != nil {
 		return syscallError("list the VLANs of "+bridge.Name, err)
 	}
 	isTagged := func(v *nl.BridgeVlanInfo) bool { return int(v.Vid) == id && !v.EngressUntag() }

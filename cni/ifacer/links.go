@@ -46,7 +46,6 @@ func withNodeNetns(do func(*nodeNetns) error) error {
 // links is a snapshot of all network interfaces of a node.
 type links []netlink.Link
 
-// listLinks returns the node's links.
 func (n *nodeNetns) listLinks() (links, error) {
 	nodeLinks, err := netns.Dump(n.netlink.LinkList)
 	if err != nil {
@@ -89,10 +88,8 @@ func (l links) byName(name string) netlink.Link {
 		}
 	}
 	for _, link := range l {
-		for _, other := range link.Attrs().AltNames {
-			if other == name {
-				return link
-			}
+		if slices.Contains(link.Attrs().AltNames, name) {
+			return link
 		}
 	}
 	return nil
@@ -142,13 +139,4 @@ func mayChangeLinks() bool {
 	var sets [2]unix.CapUserData
 	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0])
 	return err == nil && sets[0].Effective&(1<<unix.CAP_NET_ADMIN) != 0
-}
-
-// withCleanupError appends the error of a failed cleanup to err, the error that made the cleanup necessary.
-func withCleanupError(err, cleanupErr error) error {
-	first, ok := errors.AsType[*types.Error](err)
-	if cleanupErr == nil || !ok {
-		return err
-	}
-	return types.NewError(first.Code, first.Msg, first.Details+"; the cleanup failed too: "+cleanupErr.Error())
 }

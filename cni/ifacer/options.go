@@ -15,7 +15,6 @@ import (
 // This file parses the options of the bonding driver (Linux, Documentation/networking/bonding.rst), as in
 // "miimon=100;xmit_hash_policy=layer3+4".
 
-// bondOption is an option of the bonding driver.
 type bondOption struct {
 	// set parses a value and sets it in a bond.
 	set func(*netlink.Bond, string) error
@@ -163,18 +162,15 @@ func (b *bondConfig) parseOptions(interfaces []string) error {
 		}
 		option, ok := options[key]
 		if !ok {
-			return configError(fmt.Sprintf("bond.options has %s, which is not an option that Holdfast supports", key), unknownOptionAdvice(key, options))
+			advice := "supported are " + strings.Join(append(slices.Sorted(maps.Keys(options)), primaryOptionKey), ", ") + "; " + ownBondAdvice
+			if key == "mode" {
+				advice = "set the mode in bond.mode, as a number: " + describeBondModes()
+			}
+			return configError(fmt.Sprintf("bond.options has %s, which is not an option that Holdfast supports", key), advice)
 		}
 		if err := option.set(b.desired, value); err != nil {
 			return configError(fmt.Sprintf("bond.options has %s=%s", key, value), err.Error())
 		}
 	}
 	return nil
-}
-
-func unknownOptionAdvice(key string, options map[string]bondOption) string {
-	if key == "mode" {
-		return "set the mode in bond.mode, as a number: " + describeBondModes()
-	}
-	return "supported are " + strings.Join(append(slices.Sorted(maps.Keys(options)), primaryOptionKey), ", ") + "; " + ownBondAdvice
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// vlanConfig holds the settings of a network's VLAN interface.
 type vlanConfig struct {
 	name   string
 	id     int
