@@ -93,11 +93,7 @@ func RemoveConfList(path, binDir string) (advice string, err error) {
 	if err != nil || !slices.ContainsFunc(files, n.isIn) {
 		return "", removeFile(n.dir, n.mainName)
 	}
-	needsIstioRestart, err := n.removeFiles(files)
-	if needsIstioRestart {
-		advice = istioRestartAdvice
-	}
-	return advice, err
+	return n.removeFiles(files)
 }
 
 // Warning describes a problem of the node's configurations that Holdfast cannot repair, or returns "".

@@ -85,8 +85,10 @@ func RecentlyRenamedByCilium(path string) bool {
 
 // WriteFileIfChanged writes a file atomically, unless it has this content and mode already.
 func WriteFileIfChanged(path string, content []byte, mode os.FileMode) error {
-	if hasContentAndMode(path, content, mode) {
-		return nil
+	if info, err := os.Stat(path); err == nil && info.Mode() == mode {
+		if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
+			return nil
+		}
 	}
 	return WriteFile(path, bytes.NewReader(content), mode)
 }
@@ -107,13 +109,4 @@ func WriteFile(path string, content io.Reader, mode os.FileMode) (err error) {
 		return err
 	}
 	return os.Rename(f.Name(), path)
-}
-
-func hasContentAndMode(path string, content []byte, mode os.FileMode) bool {
-	info, err := os.Stat(path)
-	if err != nil || info.Mode() != mode {
-		return false
-	}
-	old, err := os.ReadFile(path)
-	return err == nil && bytes.Equal(old, content)
 }

@@ -60,8 +60,12 @@ func (l listing) findByName(name string) confFile {
 
 // findPlugin returns the settings of the file's plugin of this type, or nil.
 func (f confFile) findPlugin(pluginType string) map[string]any {
-	for _, p := range pluginsOf(f.conf) {
-		if settings, _ := p.(map[string]any); typeOf(p) == pluginType {
+	return findPlugin(f.conf, func(t string) bool { return t == pluginType })
+}
+
+func findPlugin(conf map[string]any, hasType func(pluginType string) bool) map[string]any {
+	for _, p := range pluginsOf(conf) {
+		if settings, _ := p.(map[string]any); hasType(typeOf(p)) {
 			return settings
 		}
 	}

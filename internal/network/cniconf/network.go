@@ -113,12 +113,12 @@ func (n network) writeFiles(files listing, desired []byte) (changed []string, er
 }
 
 // removeFiles removes the network from the node, and leaves a configuration with which pods start. Istio's copy
-// gets the node's next network, so that pods stay in the mesh. needsIstioRestart is true if Istio's installer
+// gets the node's next network, so that pods stay in the mesh. There is advice if Istio's installer
 // has used one of the files: it waits for that file until it restarts.
-func (n network) removeFiles(files listing) (needsIstioRestart bool, err error) {
+func (n network) removeFiles(files listing) (advice string, err error) {
 	// The main file goes first, because Istio's installer would copy it again.
 	if err := errors.Join(removeFile(n.dir, n.mainName), removeFile(n.dir, n.frontName)); err != nil {
-		return false, err
+		return "", err
 	}
 	// If Istio's installer has chained its plugin into a file of Holdfast, it no longer maintains a copy.
 	copyIsAbandoned := files.findByName(n.mainName).hasChainedByInstaller(istioPlugin) ||
@@ -132,25 +132,16 @@ func (n network) removeFiles(files listing) (needsIstioRestart bool, err error) 
 			err = errors.Join(err, n.removeUninstalledMeshes(f))
 			continue
 		case n.isIstiosCopy(f) && isMaintainedByIstio && next.name != "":
-			err = errors.Join(err, n.handOverCopy(f, next))
+			plugins := slices.DeleteFunc(slices.Clone(pluginsOf(next.conf)), func(p any) bool { return typeOf(p) == istioPlugin })
+			err = errors.Join(err, f.rewriteAsList(n.dir, networkLevelSettings(next.conf), append(plugins, f.findPlugin(istioPlugin))))
 		default:
 			err = errors.Join(err, removeFile(n.dir, f.name))
 		}
-		needsIstioRestart = needsIstioRestart || hasIstio
+		if hasIstio {
+			advice = istioRestartAdvice
+		}
 	}
-	return needsIstioRestart, err
-}
-
-// handOverCopy turns Istio's copy of the network into a copy of the file next.
-func (n network) handOverCopy(istios, next confFile) error {
-	conf := networkLevelSettings(next.conf)
-	plugins := slices.DeleteFunc(slices.Clone(pluginsOf(next.conf)), func(p any) bool { return typeOf(p) == istioPlugin })
-	conf["plugins"] = append(plugins, istios.findPlugin(istioPlugin))
-	content, err := json.MarshalIndent(conf, "", "  ")
-	if err != nil {
-		return err
-	}
-	return istios.rewrite(n.dir, content)
+	return advice, err
 }
 
 // removeUninstalledMeshes removes the plugins without a binary that meshes have left in another program's file.
@@ -165,11 +156,15 @@ func (n network) removeUninstalledMeshes(f confFile) error {
 	if f.isNamedAfterIstio() && n.binaries.isMissing(istioPlugin) {
 		return removeFile(n.dir, f.name)
 	}
-	conf := maps.Clone(f.conf)
-	conf["plugins"] = slices.DeleteFunc(slices.Clone(pluginsOf(f.conf)), isLeftOver)
+	return f.rewriteAsList(n.dir, maps.Clone(f.conf), slices.DeleteFunc(slices.Clone(pluginsOf(f.conf)), isLeftOver))
+}
+
+// rewriteAsList puts the plugins into conf, and rewrites the file with it.
+func (f confFile) rewriteAsList(dir string, conf map[string]any, plugins []any) error {
+	conf["plugins"] = plugins
 	content, err := json.MarshalIndent(conf, "", "  ")
 	if err != nil {
 		return err
 	}
-	return f.rewrite(n.dir, content)
+	return f.rewrite(dir, content)
 }

@@ -72,9 +72,16 @@ func FindAddresses(ctx context.Context, path string, addrs []netip.Addr) ([]neti
 // Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It makes one
 // call of apply at a time.
 func Serve(ctx context.Context, path string, apply func(DesiredStateChange) ProblemReport) error {
-	listener, err := listen(path)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // An earlier process may have left it.
+		return fmt.Errorf("remove an old socket: %w", err)
+	}
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
-		return err
+		return fmt.Errorf("listen on the socket: %w", err)
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		listener.Close()
+		return fmt.Errorf("protect the socket: %w", err)
 	}
 	var connections sync.WaitGroup
 	defer connections.Wait()
@@ -114,23 +121,6 @@ func serveConnection(ctx context.Context, conn *net.UnixConn, apply func(Desired
 	}
 }
 
-// listen opens the unix socket, and replaces a socket file that an earlier process left.
-func listen(path string) (*net.UnixListener, error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove an old socket: %w", err)
-	}
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		return nil, fmt.Errorf("listen on the socket: %w", err)
-	}
-	if err := os.Chmod(path, 0o600); err != nil {
-		listener.Close()
-		return nil, fmt.Errorf("protect the socket: %w", err)
-	}
-	return listener, nil
-}
-
-// writeJSON sends a value as JSON, within sendTimeout.
 func writeJSON(conn *net.UnixConn, value any) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return err

@@ -99,14 +99,11 @@ func (c *nodeChecker) apply(change nodenet.DesiredStateChange, report *nodenet.P
 	}
 }
 
-// run checks the node periodically and when it is woken, until ctx ends.
 func (c *nodeChecker) run(ctx context.Context) error {
 	defer c.kernel.Close()
-	for {
+	c.check()
+	for clock.Sleep(ctx, minNodeCheckInterval, nil) && clock.Sleep(ctx, nodeCheckInterval-minNodeCheckInterval, c.wake) {
 		c.check()
-		if !clock.Sleep(ctx, minNodeCheckInterval, nil) || !clock.Sleep(ctx, nodeCheckInterval-minNodeCheckInterval, c.wake) {
-			break
-		}
 	}
 	if c.firewall == nil {
 		return nil

@@ -137,7 +137,6 @@ func unconditionalAction(r *nftables.Rule) expr.Any {
 	return effective[0]
 }
 
-// isDrop reports whether an expression drops or rejects the packet.
 func isDrop(action expr.Any) bool {
 	switch action := action.(type) {
 	case *expr.Verdict:

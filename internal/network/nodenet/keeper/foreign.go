@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"fmt"
 	"net/netip"
 
 	"github.com/gaissmai/bart"
@@ -50,38 +49,6 @@ func destinationOf(r *netlink.Route) (netip.Prefix, bool) {
 		return netip.PrefixFrom(netip.IPv6Unspecified(), 0), true
 	}
 	return netip.PrefixFrom(netip.IPv4Unspecified(), 0), true
-}
-
-// findCoveringRoute returns the most specific route that covers all of destination. It ignores the default route
-// and host routes.
-func (v *otherProgramsRoutes) findCoveringRoute(destination netip.Prefix) (covering netip.Prefix, h nextHop, ok bool) {
-	for prefix, h := range v.Supernets(destination) {
-		if prefix.Bits() > 0 && !prefix.IsSingleIP() {
-			return prefix, h, true
-		}
-	}
-	return netip.Prefix{}, nextHop{}, false
-}
-
-// describeRoute returns the route to a destination as text.
-func (h nextHop) describeRoute(destination netip.Prefix) string {
-	if h.discards {
-		return fmt.Sprintf("%s, which discards packets, protocol %s", destination, h.protocol)
-	}
-	if h.gateway.IsValid() {
-		return fmt.Sprintf("%s via %s, protocol %s", destination, h.gateway, h.protocol)
-	}
-	return fmt.Sprintf("%s, protocol %s", destination, h.protocol)
-}
-
-// nextHopTo returns the next hop to another node: that node itself if it is on one of this node's links,
-// otherwise the gateway to it.
-func (v *otherProgramsRoutes) nextHopTo(node netip.Addr) (nextHop, bool) {
-	h, ok := v.Lookup(node)
-	if !h.gateway.IsValid() {
-		h.gateway = node
-	}
-	return h, ok
 }
 
 // newKernelRoute builds a netlink route with this package's protocol and metric. If h is nil, the route has the

@@ -11,10 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// maxSysctlsInMessage limits how many sysctls a finding names.
 const maxSysctlsInMessage = 3
 
-// sysctlPath returns the file of a sysctl, whose name is given as a path below net.
 func (c *nodeChecker) sysctlPath(name string) string {
 	return filepath.Join(c.ProcDir, "sys/net", name)
 }

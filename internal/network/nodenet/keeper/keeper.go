@@ -102,7 +102,7 @@ func New(o Options) (*Keeper, error) {
 	if k.checks, err = newNodeChecker(o, k.routes); err != nil {
 		return nil, err
 	}
-	k.notifications, err = routingSubscription().open()
+	k.notifications, err = subscribeToRouting()
 	return k, err
 }
 
@@ -123,7 +123,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		rules, err := nftablesSubscription().open()
+		rules, err := subscribeToNftables()
 		if err != nil { // The kernel may lack nftables.
 			k.Print(fmt.Sprintf("watch nftables: %v: changes are noticed late", err))
 			return nil

@@ -15,16 +15,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 )
 
-// netlinkSubscription selects netlink notifications: a netlink family, its multicast groups, and a filter.
-type netlinkSubscription struct {
-	family int
-	groups []uint32
-	// filter is a BPF program that selects the relevant notifications. The kernel applies it, so dropped
-	// notifications cost nothing. This matters because the neighbours of a large network and the rules of
-	// kube-proxy change all the time.
-	filter []bpf.Instruction
-}
-
 // The BPF filters use these constants. The offsets refer to a notification, a struct nlmsghdr followed by a
 // struct rtmsg. bpfAcceptWholeMessage is the return value that accepts a whole message.
 const (
@@ -39,10 +29,33 @@ func bpfMessageType(t uint16) uint32 {
 	return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, t)))
 }
 
-// routingSubscription selects changes of links, addresses, rules, routes and the sysctls of interfaces, and
+// subscribe returns a netlink socket that receives the notifications of a family's multicast groups. program selects
+// the relevant ones. The kernel applies it, so dropped notifications cost nothing. This matters because the
+// neighbours of a large network and the rules of kube-proxy change all the time.
+func subscribe(family int, groups []uint32, program []bpf.Instruction) (*netlink.Conn, error) {
+	filter, err := bpf.Assemble(program)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := netlink.Dial(family, nil)
+	if err != nil {
+		return nil, err
+	}
+	err = conn.SetBPF(filter)
+	for _, group := range groups {
+		err = errors.Join(err, conn.JoinGroup(group))
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// subscribeToRouting selects changes of links, addresses, rules, routes and the sysctls of interfaces, and
 // deleted neighbours. It omits the routes that this package adds.
-func routingSubscription() netlinkSubscription {
-	return netlinkSubscription{unix.NETLINK_ROUTE, []uint32{
+func subscribeToRouting() (*netlink.Conn, error) {
+	return subscribe(unix.NETLINK_ROUTE, []uint32{
 		unix.RTNLGRP_LINK, unix.RTNLGRP_NEIGH, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
 		unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE,
 		unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF,
@@ -54,29 +67,25 @@ func routingSubscription() netlinkSubscription {
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: RouteProtocolNumber, SkipTrue: 1},
 		bpf.RetConstant{Val: bpfAcceptWholeMessage},
 		bpf.RetConstant{Val: 0},
-	}}
+	})
 }
 
-// nftablesSubscription selects the notification that ends each nftables transaction.
-func nftablesSubscription() netlinkSubscription {
-	return netlinkSubscription{unix.NETLINK_NETFILTER, []uint32{unix.NFNLGRP_NFTABLES}, []bpf.Instruction{
+// subscribeToNftables selects the notification that ends each nftables transaction.
+func subscribeToNftables() (*netlink.Conn, error) {
+	return subscribe(unix.NETLINK_NETFILTER, []uint32{unix.NFNLGRP_NFTABLES}, []bpf.Instruction{
 		bpf.LoadAbsolute{Off: netlinkMessageTypeOffset, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: bpfMessageType(unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_NEWGEN), SkipTrue: 1},
 		bpf.RetConstant{Val: bpfAcceptWholeMessage},
 		bpf.RetConstant{Val: 0},
-	}}
-}
-
-// addressSubscription selects notifications about added and removed IP addresses. On a socket with the option
-// ListenAllNSID, they also come from every network namespace that an interface of the node leads to.
-func addressSubscription() netlinkSubscription {
-	return netlinkSubscription{unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR}, []bpf.Instruction{bpf.RetConstant{Val: bpfAcceptWholeMessage}}}
+	})
 }
 
 // watchPodAddresses records the addresses that processes in pods add and remove, until ctx ends.
 func (k *Keeper) watchPodAddresses(ctx context.Context) error {
-	conn, err := addressSubscription().open()
+	conn, err := subscribe(unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
+		[]bpf.Instruction{bpf.RetConstant{Val: bpfAcceptWholeMessage}})
 	if err == nil {
+		// Notifications then also come from every network namespace that an interface of the node leads to.
 		err = conn.SetOption(netlink.ListenAllNSID, true)
 	}
 	if err != nil { // The container may lack the capability NET_BROADCAST.
@@ -109,27 +118,6 @@ func parseAddressMessage(data []byte) (addr netip.Addr) {
 		}
 	}
 	return addr
-}
-
-// open returns a netlink socket that receives the subscription's notifications.
-func (s netlinkSubscription) open() (*netlink.Conn, error) {
-	filter, err := bpf.Assemble(s.filter)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := netlink.Dial(s.family, nil)
-	if err != nil {
-		return nil, err
-	}
-	err = conn.SetBPF(filter)
-	for _, group := range s.groups {
-		err = errors.Join(err, conn.JoinGroup(group))
-	}
-	if err != nil {
-		conn.Close()
-		return nil, err
-	}
-	return conn, nil
 }
 
 // receiveNotifications passes the notifications from conn to handle, until ctx ends. At the start and after a

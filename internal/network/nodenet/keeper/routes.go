@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -125,25 +126,20 @@ func (r *routeManager) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport
 	for _, destination := range c.Remove {
 		delete(r.desired, destination)
 	}
-	if c.Whole {
-		return r.currentReportWithError(r.syncKernelRoutes())
-	}
 	var failed []error
-	for _, route := range c.Put {
-		failed = append(failed, r.installRoute(route))
+	if c.Whole {
+		failed = append(failed, r.syncKernelRoutes())
+	} else {
+		for _, route := range c.Put {
+			failed = append(failed, r.installRoute(route))
+		}
+		for _, destination := range c.Remove {
+			failed = append(failed, r.removeRoute(destination))
+		}
 	}
-	for _, destination := range c.Remove {
-		failed = append(failed, r.removeRoute(destination))
-	}
-	return r.currentReportWithError(errors.Join(failed...))
-}
-
-// currentReportWithError returns a copy of the current report, with err added to its problems unless err is
-// nil. The caller holds r.mu.
-func (r *routeManager) currentReportWithError(err error) nodenet.ProblemReport {
 	report := r.report
 	report.Taken, report.Problems = maps.Clone(report.Taken), slices.Clone(report.Problems)
-	if err != nil {
+	if err := errors.Join(failed...); err != nil {
 		report.Problems = append(report.Problems, err.Error())
 	}
 	return report
@@ -210,17 +206,21 @@ func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) 
 // another program covers the destination, or if this node has no route to route.Via. If packets will not go
 // straight to route.Via, it notes that in r.report.
 func (r *routeManager) toKernelRoute(route nodenet.Route) *netlink.Route {
-	if covering, h, taken := r.foreign.findCoveringRoute(route.Destination); taken {
-		r.reportForeignRoute(covering, h)
-		return nil
+	// The most specific route that covers all of the destination counts, except the default route and host routes.
+	for covering, h := range r.foreign.Supernets(route.Destination) {
+		if covering.Bits() > 0 && !covering.IsSingleIP() {
+			r.reportForeignRoute(covering, h)
+			return nil
+		}
 	}
 	if !route.Via.IsValid() {
 		return newKernelRoute(route.Destination, nil)
 	}
-	h, ok := r.foreign.nextHopTo(route.Via)
+	h, ok := r.foreign.Lookup(route.Via)
 	if !ok {
 		return nil
 	}
+	h.gateway = cmp.Or(h.gateway, route.Via) // Without a gateway, the other node is on one of this node's links.
 	if i, known := slices.BinarySearchFunc(r.report.Apart, route.Via, netip.Addr.Compare); h.gateway != route.Via && !known {
 		r.report.Apart = slices.Insert(slices.Clip(r.report.Apart), i, route.Via)
 	}
@@ -242,12 +242,17 @@ func (r *routeManager) reportForeignHostRoutes() {
 	}
 }
 
-// reportForeignRoute adds a conflicting route of another program to the report.
 func (r *routeManager) reportForeignRoute(destination netip.Prefix, h nextHop) {
+	how := ""
+	if h.discards {
+		how = ", which discards packets"
+	} else if h.gateway.IsValid() {
+		how = " via " + h.gateway.String()
+	}
 	if r.report.Taken == nil {
 		r.report.Taken = map[netip.Prefix]string{}
 	}
-	r.report.Taken[destination] = h.describeRoute(destination)
+	r.report.Taken[destination] = fmt.Sprintf("%s%s, protocol %s", destination, how, h.protocol)
 }
 
 // installRoute adds or replaces the kernel route for a route that the agent asks for. If the route cannot be
