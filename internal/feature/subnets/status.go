@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -25,11 +26,21 @@ const (
 	maxListedConflicts = 3
 )
 
-// controlledPool is one entry of status.controlledIPPools, in Spiderpool's format.
-type controlledPool struct {
+// ControlledPool is one entry of status.controlledIPPools, in Spiderpool's format.
+type ControlledPool struct {
 	IPs []string `json:"ips"`
 	// Application names the workload of an automatic pool, such as apps_v1_Deployment_shop_web.
 	Application string `json:"application,omitempty"`
+}
+
+// NewControlledPool returns the entry that lists these addresses for a pool.
+func NewControlledPool(p *v2beta1.SpiderIPPool, addrs subnetplan.Set) ControlledPool {
+	entry := ControlledPool{IPs: append([]string{}, v2beta1.FormatRanges(addrs.IPSet())...)}
+	if application.IsAutomatic(p) {
+		id := application.KeyOfPool(p).Application
+		entry.Application = strings.Join([]string{strings.Replace(application.APIVersionOfPool(p), "/", "_", 1), id.Kind, id.Namespace, id.Name}, "_")
+	}
+	return entry
 }
 
 // division describes how the addresses of a SpiderSubnet are divided among pools.
@@ -39,7 +50,7 @@ type division struct {
 	specErr error
 	// allocated holds the addresses in addrs that pools have.
 	allocated subnetplan.Set
-	pools     map[string]controlledPool
+	pools     map[string]ControlledPool
 }
 
 // divide computes the division of a SpiderSubnet. others and pools are the objects in its network. The result has
@@ -47,42 +58,23 @@ type division struct {
 // A pool that is being deleted still has its addresses.
 func divide(s *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools []v2beta1.SpiderIPPool) *division {
 	addrs, err := s.Spec.AsPool().Addresses()
-	d := &division{addrs: subnetplan.SetOf(addrs), specErr: err, pools: map[string]controlledPool{}}
+	d := &division{addrs: subnetplan.SetOf(addrs), specErr: err, pools: map[string]ControlledPool{}}
 	var allocated []netipx.IPRange
 	for i := range pools {
 		p := &pools[i]
-		listed := listedAddresses(p)
+		listed, _ := subnetplan.AddressesOf(&p.Spec)
+		for _, u := range p.Spec.Unusable() { // Spiderpool lists the network and broadcast addresses too.
+			listed = append(listed, netipx.IPRangeFrom(u.Addr, u.Addr))
+		}
+		listed = subnetplan.Union(listed)
 		inSubnet, frame := listed.Within(d.addrs), admission.SubnetOfPool(p, others)
 		if isMember := frame != nil && frame.Name == s.Name; isMember || len(inSubnet) > 0 {
-			d.pools[p.Name] = controlledPool{IPs: append([]string{}, v2beta1.FormatRanges(listed.IPSet())...), Application: applicationOf(p)}
+			d.pools[p.Name] = NewControlledPool(p, listed)
 			allocated = append(allocated, inSubnet...)
 		}
 	}
 	d.allocated = subnetplan.Union(allocated)
 	return d
-}
-
-// listedAddresses returns a pool's spec.ips without spec.excludeIPs, as Spiderpool reports them: with network and
-// broadcast addresses. An invalid pool has all of spec.ips, because it may be corrected.
-func listedAddresses(p *v2beta1.SpiderIPPool) subnetplan.Set {
-	addrs, err := p.Spec.Addresses()
-	if err != nil {
-		addrs, _ = v2beta1.ParseRanges(p.Spec.IPs)
-	}
-	ranges := subnetplan.SetOf(addrs)
-	for _, u := range p.Spec.Unusable() {
-		ranges = append(ranges, netipx.IPRangeFrom(u.Addr, u.Addr))
-	}
-	return subnetplan.Union(ranges)
-}
-
-// applicationOf returns [controlledPool.Application] of a pool, or "" for a pool that a person wrote.
-func applicationOf(p *v2beta1.SpiderIPPool) string {
-	if !application.IsAutomatic(p) {
-		return ""
-	}
-	id := application.KeyOfPool(p).Application
-	return strings.Join([]string{strings.Replace(application.APIVersionOfPool(p), "/", "_", 1), id.Kind, id.Namespace, id.Name}, "_")
 }
 
 // setStatus overwrites the status of a SpiderSubnet. conflicts are the reasons why the webhook would reject it.
@@ -112,14 +104,8 @@ func (d *division) setStatus(s *v2beta1.SpiderSubnet, conflicts field.ErrorList)
 
 // countByState returns the metrics of the SpiderSubnet.
 func (d *division) countByState(reservations []*v2beta1.SpiderReservedIP) metrics.SubnetCounts {
-	var reserved []netipx.IPRange
-	for _, r := range reservations {
-		if addrs, _ := r.Spec.Addresses(); r.DeletionTimestamp == nil { // An invalid SpiderReservedIP reserves nothing.
-			reserved = append(reserved, subnetplan.SetOf(addrs)...)
-		}
-	}
 	unallocated := d.addrs.Without(d.allocated)
-	withheld := unallocated.Within(subnetplan.Union(reserved))
+	withheld := unallocated.Within(subnetplan.ReservedBy(reservations))
 	counts := metrics.SubnetCounts{Allocated: d.allocated.Count(), Reserved: withheld.Count(), Free: unallocated.Without(withheld).Count()}
 	for _, p := range d.pools {
 		if p.Application != "" {
@@ -129,4 +115,23 @@ func (d *division) countByState(reservations []*v2beta1.SpiderReservedIP) metric
 		}
 	}
 	return counts
+}
+
+// A quiet SpiderSubnet gets up to immediateWrites status writes without delay, because scripts create a pool and
+// then look for free addresses at once. Further changes are gathered into one write per writeInterval.
+const (
+	immediateWrites = 4
+	writeInterval   = 500 * time.Millisecond
+)
+
+// pace is a token bucket for the status writes of one SpiderSubnet. The zero value is a full bucket.
+type pace struct{ fullAt time.Time }
+
+// delay returns how long the next write has to wait. The result is not positive if it need not wait.
+func (p pace) delay(now time.Time) time.Duration {
+	return max(p.fullAt.Sub(now), 0) - (immediateWrites-1)*writeInterval
+}
+
+func (p pace) afterWrite(now time.Time) pace {
+	return pace{fullAt: now.Add(max(p.fullAt.Sub(now), 0) + writeInterval)}
 }

@@ -1,5 +1,5 @@
 // Package subnets maintains SpiderSubnets as the frames of pools. It computes their status and metrics from the
-// pools (status.go), limits how often a status is written (pace.go), and lets pools join and leave a SpiderSubnet
+// pools, limits how often a status is written (status.go), and lets pools join and leave a SpiderSubnet
 // (membership.go). It also applies the defaults that the webhook could not, and removes Spiderpool's finalizer.
 //
 // The status is never an input, so a false entry disappears with the next write. Every rule comes from package

@@ -1,7 +1,7 @@
 // Package autopools gives each application that names a SpiderSubnet a pool of its own, and keeps the pool's size
 // in step with the application. Package subnetplan decides what each pool has. This package collects the inputs
-// of that plan (this file, workloads.go and foreign.go), decides when to plan (changes.go), writes the pools
-// (sync.go), and reports on the workloads (events.go).
+// of that plan (this file and workloads.go), decides when to plan (changes.go), surveys the subnet and writes the
+// pools (sync.go), and reports on the workloads (events.go).
 //
 // One subnet is reconciled at a time, with all its pools. Workloads are watched only while the cluster has a
 // SpiderSubnet or an automatic pool.
@@ -46,7 +46,6 @@ type Config struct {
 type reconciler struct {
 	Config
 	reconcile.Term
-	syncer  Syncer
 	queue   reconcile.Queue[string]
 	lasting *reconcile.LastingEvents
 	// workloads is nil while workloads are not watched. wake signals that this may have to change.
@@ -60,14 +59,15 @@ type reconciler struct {
 	networks map[string][]netip.Prefix
 	// deletedAt holds when each subnet was deleted, until its last pool is gone.
 	deletedAt map[string]time.Time
+	// surveys holds the result of the last survey of each subnet.
+	surveys map[string]subnetSurvey
 }
 
 // Duty maintains the automatic pools.
 func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r := &reconciler{
 		Config: c, Term: t, queue: reconcile.NewQueue[string](ctx, "autopools"), lasting: reconcile.NewLastingEvents(t.Events),
-		syncer: Syncer{Cluster: t.Cluster, Surveyor: t.Surveyor, Settings: c.Settings, ConcurrentWrites: concurrentWrites},
-		wake:   make(chan struct{}, 1), networks: map[string][]netip.Prefix{}, deletedAt: map[string]time.Time{},
+		wake: make(chan struct{}, 1), networks: map[string][]netip.Prefix{}, deletedAt: map[string]time.Time{}, surveys: map[string]subnetSurvey{},
 	}
 	return reconcile.Duty{
 		Needs: []watch.Cache{t.Subnets, t.Pools, t.ReservedIPs, t.Blocks, t.Endpoints, t.Nodes},
@@ -123,10 +123,10 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	}
 	state, ok := r.cachedState(name)
 	if !ok {
-		r.report(&state, &Result{})
+		r.report(&state, &syncResult{})
 		return false, nil
 	}
-	result, err := r.syncer.Sync(ctx, state, asked)
+	result, err := r.sync(ctx, state, asked)
 	if errors.Is(err, survey.ErrBusy) {
 		r.lastDemand.LoadOrStore(name, asked)
 		r.Surveyor.WhenReady(func() { r.queue.Add(name) })

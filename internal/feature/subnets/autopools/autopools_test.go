@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -172,7 +173,7 @@ func grownSubnet(s *site) {
 	s.createSubnet(9)
 	cached := apitest.Must[*v2beta1.SpiderSubnet](s)(s.Kinds().Subnets().Get(s.Context(), s.name, metav1.GetOptions{}))
 	s.patchSubnet(`{"spec": {"subnet": "10.6.0.0/23", "ips": ["10.6.0.1-10.6.1.9"]}}`)
-	if err := (&Syncer{Cluster: s.Client}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
+	if err := (&reconciler{Term: reconcile.Term{Cluster: s.Client}}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
 		s.Errorf("the plan goes on with the pools of the smaller network: %v", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
@@ -60,10 +61,11 @@ func (r *reconciler) enqueueAll() { r.enqueueUsage(r.knownSubnets()...) }
 // addEventHandlers queues every subnet, and from then on the subnets that a change concerns.
 func (r *reconciler) addEventHandlers() error {
 	c := r.Caches
+	blockChanged := func(b *ipblock.Object) { r.enqueueUsage(r.subnetsOverlapping(b.Prefix())...) }
 	return errors.Join(
 		c.Subnets.On(func(_, is *v2beta1.SpiderSubnet) { r.subnetChanged(is.Name) }, r.subnetDeleted),
 		c.Pools.On(r.poolUpdated, r.poolChanged),
-		c.Blocks.OnChange(func(_, is *ipblock.Object) { r.blockChanged(is) }, r.blockChanged),
+		c.Blocks.OnChange(func(_, is *ipblock.Object) { blockChanged(is) }, blockChanged),
 		c.Endpoints.OnChange(func(was, is *holder.Endpoint) { r.endpointChanged(was); r.endpointChanged(is) }, r.endpointChanged),
 		c.ReservedIPs.OnChange(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAll() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAll() }),
 		c.Nodes.OnChange(r.nodeChanged, func(*corev1.Node) { r.enqueueAll() }),
@@ -73,10 +75,7 @@ func (r *reconciler) addEventHandlers() error {
 // subnetChanged queues a subnet, and lets the duty check whether workloads have to be watched.
 func (r *reconciler) subnetChanged(name string) {
 	r.enqueueDemand(name)
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	clock.Wake(r.wake)
 }
 
 func (r *reconciler) subnetDeleted(was *v2beta1.SpiderSubnet) {
@@ -107,10 +106,6 @@ func (r *reconciler) poolChanged(pool *v2beta1.SpiderIPPool) {
 	}
 }
 
-func (r *reconciler) blockChanged(b *ipblock.Object) {
-	r.enqueueUsage(r.subnetsOverlapping(b.Prefix())...)
-}
-
 func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 	if e == nil {
 		return
@@ -131,32 +126,30 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 }
 
 func (r *reconciler) addWorkloadHandlers(w *workloads) error {
+	changed := func(was, is *subnetdemand.Workload) {
+		r.reportAnnotationError(is, is.Err)
+		if was == nil || !was.NeedsSamePools(is) {
+			r.enqueueDemand(slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
+			for _, member := range w.membersOf(is.ID()) {
+				r.enqueueDemand(subnetsOf(member)...)
+			}
+		}
+	}
+	deleted := func(was *subnetdemand.Workload) {
+		if len(r.subnetsWithPoolsOf(was))+len(was.Request.Uses) > 0 {
+			w.rememberDeleted(was)
+		}
+		r.reportAnnotationError(was, nil)
+		r.enqueueDemand(slices.Concat(subnetsOf(was), r.subnetsWithPoolsOf(was))...)
+	}
 	errs := []error{w.namespaces.On(r.namespaceChanged, nil), w.restored.On(
-		func(was, is *subnetplan.RestoredPod) {
-			r.enqueueDemand(append(was.Subnets(), is.Subnets()...)...)
-		},
+		func(was, is *subnetplan.RestoredPod) { r.enqueueDemand(append(was.Subnets(), is.Subnets()...)...) },
 		func(was *subnetplan.RestoredPod) { r.enqueueUsage(was.Subnets()...) },
 	)}
 	for _, informer := range w.byKind {
-		errs = append(errs, informer.On(func(was, is *subnetdemand.Workload) { r.workloadChanged(w, was, is) }, func(was *subnetdemand.Workload) {
-			if len(r.subnetsWithPoolsOf(was))+len(was.Request.Uses) > 0 {
-				w.rememberDeleted(was, time.Now())
-			}
-			r.reportAnnotationError(was, nil)
-			r.enqueueDemand(slices.Concat(subnetsOf(was), r.subnetsWithPoolsOf(was))...)
-		}))
+		errs = append(errs, informer.On(changed, deleted))
 	}
 	return errors.Join(errs...)
-}
-
-func (r *reconciler) workloadChanged(w *workloads, was, is *subnetdemand.Workload) {
-	r.reportAnnotationError(is, is.Err)
-	if was == nil || !was.NeedsSamePools(is) {
-		r.enqueueDemand(slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
-		for _, member := range w.membersOf(is.ID()) {
-			r.enqueueDemand(subnetsOf(member)...)
-		}
-	}
 }
 
 // subnetsWithPoolsOf returns the subnets in which a workload or its parent has a pool, whether or not it still names them.

@@ -16,12 +16,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxRangesInEvent limits the ranges of a pool that an event lists.
 const maxRangesInEvent = 8
 
 // report logs the changes that were written, and tells the workloads of them. It reports problems only once the
 // subnet has settled, because the addresses that one plan frees serve the next.
-func (r *reconciler) report(state *subnetplan.State, result *Result) {
+func (r *reconciler) report(state *subnetplan.State, result *syncResult) {
 	subnet := state.Name
 	var warnings []reconcile.LastingEvent
 	for i := range result.Changes {

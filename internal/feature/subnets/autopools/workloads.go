@@ -149,10 +149,9 @@ func (w *workloads) namespaceLabels(name string) (map[string]string, bool) {
 	return nil, false
 }
 
-// rememberDeleted keeps the last version of a deleted workload.
-func (w *workloads) rememberDeleted(last *subnetdemand.Workload, now time.Time) {
+func (w *workloads) rememberDeleted(last *subnetdemand.Workload) {
 	deleted := *last
-	deleted.DeletionTimestamp = &metav1.Time{Time: now}
+	deleted.DeletionTimestamp = new(metav1.Now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deleted[last.ID()] = &deleted

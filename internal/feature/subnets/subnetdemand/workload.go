@@ -1,12 +1,13 @@
 // Package subnetdemand says what applications ask of SpiderSubnets. A workload object says how many pods it runs
-// (workload.go, members.go), and so how large its automatic pools have to be (pool.go). A pod that names a subnet gets
-// its addresses from these pools (source.go).
+// (workload.go, members.go), and so how large its automatic pools have to be. A pod that names a subnet gets its
+// addresses from these pools (source.go).
 //
 // The package contains only pure functions. Package subnetplan decides which addresses each pool has.
 package subnetdemand
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -19,7 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
@@ -122,6 +125,29 @@ func (w *Workload) WantedAddresses(spare int64) int64 {
 	}
 }
 
+// NewPool returns an automatic pool for a workload, without a name, a network and addresses.
+func NewPool(w *Workload, use application.Use) *v2beta1.SpiderIPPool {
+	return application.PoolKey{Application: w.ID(), Use: use}.EmptyPool(w.APIVersion)
+}
+
+// PoolName returns the name of a new automatic pool, such as auto4-web-eth0-9a2b3. The suffix comes from the
+// workload's UID, unless that name is taken. Two controllers therefore choose the same name.
+func PoolName(w *Workload, use application.Use, isTaken func(name string) bool) string {
+	const suffixLength = 5
+	suffix := string(w.UID)[strings.LastIndexByte(string(w.UID), '-')+1:]
+	head := fmt.Sprintf("auto%d-", use.IPVersion)
+	ifname := strings.ToLower(strings.NewReplacer("_", "-", ".", "-").Replace(use.Interface))
+	room := validation.DNS1123SubdomainMaxLength - len(head) - len(ifname) - len("--") - suffixLength
+	workload := strings.TrimRight(strings.ToLower(w.Name[:min(len(w.Name), room)]), ".")
+	for {
+		name := head + workload + "-" + ifname + "-" + strings.ToLower(suffix[:min(len(suffix), suffixLength)])
+		if suffix != "" && !isTaken(name) {
+			return name
+		}
+		suffix = application.Hash(suffix + use.Subnet)
+	}
+}
+
 // Decode returns the workload in an object of the kind. The workload asks for no pool if its pods use the host's
 // network, or if it is the ReplicaSet of a Deployment, which says all that matters.
 func Decode(k application.Kind, object *unstructured.Unstructured) *Workload {
@@ -154,7 +180,7 @@ func DecodeFields(k application.Kind, object metav1.Object, valueAt func(path ..
 	return w
 }
 
-// demand reads the number of pods from an object. A missing field has Kubernetes' default, as in a manifest.
+// demandOf reads the number of pods from an object. A missing field has Kubernetes' default, as in a manifest.
 func demandOf(k application.Kind, f fields) (d Demand) {
 	d.Replicas = f.number(cmp.Or(k.Replicas, ".spec.replicas"), 1)
 	d.Updating = f.number(".status.replicas", 0) > f.number(".status.updatedReplicas", math.MaxInt32)
@@ -189,7 +215,6 @@ func demandOf(k application.Kind, f fields) (d Demand) {
 // fields returns the value of a JSON object's field, or nil.
 type fields func(path ...string) any
 
-// value returns the value at a path, or nil.
 func (f fields) value(path string) any { return f(application.FieldNames(path)...) }
 
 // strings returns some keys of the map at a path.

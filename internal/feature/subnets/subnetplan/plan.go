@@ -1,6 +1,8 @@
 package subnetplan
 
 import (
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -98,7 +100,6 @@ type pool struct {
 	needsSurvey, mayHaveSurplus bool
 }
 
-// planner makes one plan.
 type planner struct {
 	State
 	Plan
@@ -187,8 +188,7 @@ func (p *planner) readSubnet() {
 		return
 	}
 	addrs, err := p.Subnet.Spec.AsPool().Addresses()
-	p.addrs, p.invalid = SetOf(addrs), err
-	p.addrs = p.addrs.Without(Union(routersOf(p.Subnet.Spec.AsPool())))
+	p.addrs, p.invalid = SetOf(addrs).Without(Union(routersOf(p.Subnet.Spec.AsPool()))), err
 }
 
 // routersOf returns the gateway of a pool, and the gateways of its routes.
@@ -199,6 +199,28 @@ func routersOf(spec *v2beta1.IPPoolSpec) (routers []netipx.IPRange) {
 		}
 	}
 	return routers
+}
+
+// readForeignAddresses finds the addresses that pods have from another IPAM. A tenant can write the annotation that
+// lists them, so it counts only if the subnet is open to the tenant. No limit applies, because the annotation may be
+// the only sign of a running pod. A namespace beyond its limit is reported instead.
+func (p *planner) readForeignAddresses() {
+	var all []netipx.IPRange
+	byNamespace := map[string][]netipx.IPRange{}
+	for _, e := range p.Usage.Foreign {
+		if !p.addrs.Contains(e.Addr) || p.Usage.Taken.Contains(e.Addr) {
+			continue
+		}
+		if namespace := e.Holder.Namespace; !e.Unverified || !p.isClosedTo(namespace) {
+			all, byNamespace[namespace] = append(all, single(e.Addr)), append(byNamespace[namespace], single(e.Addr))
+		}
+	}
+	p.foreign = Union(all)
+	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
+		if n, most := Union(byNamespace[namespace]).Count(), p.Subnet.Spec.MaxIPsPerNamespace; most != nil && n > *most {
+			p.BeyondLimit = append(p.BeyondLimit, fmt.Sprintf("%s (%d)", namespace, n))
+		}
+	}
 }
 
 // readPools finds the pools that matter to the subnet, and the addresses that are left for automatic pools.
@@ -212,11 +234,8 @@ func (p *planner) readPools() {
 		if !isOurs && !isNear {
 			continue
 		}
-		addrs, err := stored.Spec.Addresses()
-		if err != nil { // The pool may be corrected, and then needs its addresses.
-			addrs, _ = v2beta1.ParseRanges(stored.Spec.IPs)
-		}
-		pool := &pool{stored: stored, had: SetOf(addrs), has: SetOf(addrs)}
+		addrs, err := AddressesOf(&stored.Spec)
+		pool := &pool{stored: stored, had: addrs, has: addrs}
 		p.pools, ranges = append(p.pools, pool), append(ranges, pool.had...)
 		routers = append(routers, routersOf(&stored.Spec)...)
 		if !isOurs {
@@ -276,7 +295,6 @@ func (p *planner) setAddresses(pool *pool, addrs Set) {
 	pool.has = addrs
 }
 
-// addChange adds the pool's change to the plan, if it has one.
 func (p *planner) addChange(pool *pool) {
 	c := Change{Was: pool.stored, Is: pool.next, Workload: pool.workload, Added: pool.has.Without(pool.had), Removed: pool.had.Without(pool.has), NeedsSurvey: pool.needsSurvey}
 	switch {

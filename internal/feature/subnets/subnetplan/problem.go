@@ -43,13 +43,6 @@ func (p *planner) reportUnusableSubnet(w *subnetdemand.Workload, use application
 	return true
 }
 
-func (p *planner) reportTooManyPools(pool *pool) {
-	if most, limit := p.poolLimit(); !pool.workload.Suspended {
-		p.report(pool.workload, ReasonSubnetLimit, "namespace %s gets no further pool from SpiderSubnet %s, because %s is %d: delete applications, or ask an administrator to delete kept pools",
-			pool.workload.Namespace, p.Name, limit, most)
-	}
-}
-
 // describeReachedLimit names the limit that lets an application have no further address.
 func (p *planner) describeReachedLimit(id application.ID) string {
 	spec := &p.Subnet.Spec

@@ -16,8 +16,7 @@ func (p *planner) repairRaces(pool *pool) {
 // keptFromDeletedPools returns a request for each kept address that is in no pool, because its pool is gone. The
 // application's next pool has another name, and so would not get the address back.
 func (p *planner) keptFromDeletedPools() (requests []Request) {
-	for i := range p.Usage.holders {
-		h := &p.Usage.holders[i]
+	for _, h := range p.Usage.holders {
 		e := &h.endpoint.Record
 		if h.Pinned && e.Sticky && h.Pool != "" && !p.names[h.Pool] && !p.inPools.Contains(h.Addr) && !cluster.AwaitsFirstPod(e) {
 			requests = append(requests, Request{addr: h.Addr, namespace: e.Namespace, name: e.Pod, ifname: h.Holder.Interface, ownerKind: ownerKindOf(e)})

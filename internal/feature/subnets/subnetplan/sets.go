@@ -24,20 +24,39 @@ func SetOf(addrs *netipx.IPSet) Set {
 	return addrs.Ranges()
 }
 
-// Union returns the addresses that are in any of the lists of ranges. The ranges may overlap.
-func Union(lists ...[]netipx.IPRange) Set { return toIPSet(slices.Concat(lists...)).Ranges() }
+// AddressesOf returns the addresses of a pool. With an error, it returns the valid items of spec.ips, because the
+// pool may be corrected, and then needs them.
+func AddressesOf(spec *v2beta1.IPPoolSpec) (Set, error) {
+	addrs, err := spec.Addresses()
+	if err != nil {
+		addrs, _ = v2beta1.ParseRanges(spec.IPs)
+	}
+	return SetOf(addrs), err
+}
 
-func toIPSet(ranges []netipx.IPRange) *netipx.IPSet {
+// ReservedBy returns the valid items of the reservations that are not being deleted.
+func ReservedBy(reservations []*v2beta1.SpiderReservedIP) Set {
+	var reserved []netipx.IPRange
+	for _, r := range reservations {
+		if addrs, _ := r.Spec.Addresses(); r.DeletionTimestamp == nil {
+			reserved = append(reserved, SetOf(addrs)...)
+		}
+	}
+	return Union(reserved)
+}
+
+// Union returns the addresses that are in any of the lists of ranges. The ranges may overlap.
+func Union(lists ...[]netipx.IPRange) Set { return Set(slices.Concat(lists...)).IPSet().Ranges() }
+
+// IPSet converts the set. It also puts the ranges in order, and joins them.
+func (s Set) IPSet() *netipx.IPSet {
 	var b netipx.IPSetBuilder
-	for _, r := range ranges {
+	for _, r := range s {
 		b.AddRange(r)
 	}
 	set, _ := b.IPSet() // The ranges are valid.
 	return set
 }
-
-// IPSet converts the set.
-func (s Set) IPSet() *netipx.IPSet { return toIPSet(s) }
 
 // Count returns the number of addresses, or MaxInt64 if there are more.
 func (s Set) Count() int64 {
@@ -55,7 +74,14 @@ func (s Set) Within(other Set) (both Set) {
 	for _, r := range s {
 		i, _ := slices.BinarySearchFunc(other, r.From(), func(o netipx.IPRange, from netip.Addr) int { return o.To().Compare(from) })
 		for ; i < len(other) && !r.To().Less(other[i].From()); i++ {
-			both = append(both, netipx.IPRangeFrom(later(r.From(), other[i].From()), earlier(r.To(), other[i].To())))
+			from, to := r.From(), r.To()
+			if from.Less(other[i].From()) {
+				from = other[i].From()
+			}
+			if other[i].To().Less(to) {
+				to = other[i].To()
+			}
+			both = append(both, netipx.IPRangeFrom(from, to))
 		}
 	}
 	return both
@@ -152,18 +178,4 @@ func advance(addr netip.Addr, n int64) netip.Addr {
 		return netip.AddrFrom16(b).Unmap()
 	}
 	return netip.AddrFrom16(b)
-}
-
-func earlier(x, y netip.Addr) netip.Addr {
-	if y.Less(x) {
-		return y
-	}
-	return x
-}
-
-func later(x, y netip.Addr) netip.Addr {
-	if x.Less(y) {
-		return y
-	}
-	return x
 }

@@ -40,7 +40,10 @@ func (p *planner) shrink(pool *pool, n int64) {
 // only for a limit, or for a size that a person has stated.
 func (p *planner) resize(pool *pool) {
 	if p.isOnePoolTooMany(pool) {
-		p.reportTooManyPools(pool)
+		if most, limit := p.poolLimit(); !pool.workload.Suspended {
+			p.report(pool.workload, ReasonSubnetLimit, "namespace %s gets no further pool from SpiderSubnet %s, because %s is %d: delete applications, or ask an administrator to delete kept pools",
+				pool.workload.Namespace, p.Name, limit, most)
+		}
 		return
 	}
 	hasNewSize := pool.stored != nil && pool.stored.Annotations[application.SizeAnnotation] != "" &&

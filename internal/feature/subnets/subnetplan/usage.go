@@ -59,7 +59,7 @@ type Records struct {
 
 // Usage returns the use of the addresses in the records.
 func (r *Records) Usage() Usage {
-	var taken, reserved, ofHosts, stranded []netipx.IPRange
+	var taken, ofHosts, stranded []netipx.IPRange
 	reports := map[string]bool{}
 	for _, node := range r.Nodes {
 		reports[string(node.UID)] = cluster.IsKubeletReporting(node)
@@ -77,14 +77,16 @@ func (r *Records) Usage() Usage {
 			}
 		}
 	}
-	for _, object := range r.Reserved {
-		if addrs, _ := object.Spec.Addresses(); object.DeletionTimestamp == nil { // The valid items count.
-			reserved = append(reserved, SetOf(addrs)...)
-		}
+	endpoints, none := map[string]*holder.Endpoint{}, &holder.Endpoint{}
+	for _, e := range r.Endpoints {
+		endpoints[e.Record.Namespace+"/"+e.Record.Pod] = e
 	}
 	u := Usage{Taken: Union(taken), Foreign: r.Foreign, requests: r.requests(), stranded: Union(stranded), assignedFrom: map[string]Set{}}
-	u.holders = r.findHolders(u.Taken)
-	for _, h := range u.holders {
+	for addr, h := range holder.Find(holder.ClusterObjects{Blocks: r.Blocks, Endpoints: r.Endpoints}, holder.PolicyForSubnetPlan()).Holders() {
+		if !u.Taken.Contains(addr) {
+			continue // An endpoint may outlast its lease.
+		}
+		u.holders = append(u.holders, heldAddress{h, cmp.Or(endpoints[h.HolderName()], none)})
 		if h.Holder.EndsWithLease() {
 			ofHosts = append(ofHosts, single(h.Addr))
 		}
@@ -93,21 +95,8 @@ func (r *Records) Usage() Usage {
 	for pool, addrs := range u.assignedFrom {
 		u.assignedFrom[pool] = Union(addrs)
 	}
-	u.unusable, u.ofHosts = Union(reserved, ofHosts), Union(ofHosts)
+	u.unusable, u.ofHosts = Union(ReservedBy(r.Reserved), ofHosts), Union(ofHosts)
 	return u
-}
-
-func (r *Records) findHolders(taken Set) (holders []heldAddress) {
-	endpoints, none := map[string]*holder.Endpoint{}, &holder.Endpoint{}
-	for _, e := range r.Endpoints {
-		endpoints[e.Record.Namespace+"/"+e.Record.Pod] = e
-	}
-	for addr, e := range holder.Find(holder.ClusterObjects{Blocks: r.Blocks, Endpoints: r.Endpoints}, holder.PolicyForSubnetPlan()).Holders() {
-		if taken.Contains(addr) { // An endpoint may outlast its lease.
-			holders = append(holders, heldAddress{e, cmp.Or(endpoints[e.HolderName()], none)})
-		}
-	}
-	return holders
 }
 
 // heldIn returns the addresses of a set whose holders match.

@@ -38,14 +38,20 @@ func (c *Cluster) ExplainShortage(key application.PoolKey) string {
 			"write the annotation there, or replace this pod", id, key.Subnet, key.Interface)
 	}
 	var reasons []string
-	for _, change := range c.plan(key.Subnet).Changes {
+	plan := c.plan(key.Subnet)
+	for _, change := range plan.Changes {
 		if len(change.Added) > 0 && application.KeyOfPool(change.Is) == key {
 			reasons = append(reasons, c.describePendingChange(&change))
 		} else if listsOtherJobs(&change) && application.KeyOfPool(change.Is) == key {
 			reasons = append(reasons, fmt.Sprintf("the controller has yet to open pool %s to the Jobs of %s: %s", change.Is.Name, id, c.AdviceOnController()))
 		}
 	}
-	return strings.Join(append(reasons, c.problemsOf(id, key.Subnet)...), "; ")
+	for _, p := range plan.Problems {
+		if p.Workload.ID() == id && !slices.Contains(reasons, p.Message) {
+			reasons = append(reasons, p.Message)
+		}
+	}
+	return strings.Join(reasons, "; ")
 }
 
 func listsOtherJobs(c *subnetplan.Change) bool {
@@ -62,16 +68,6 @@ func (c *Cluster) NeedsNoAddress(id application.ID) bool {
 }
 
 func isGone(w *subnetdemand.Workload) bool { return w == nil || w.DeletionTimestamp != nil }
-
-// problemsOf returns the messages of the events that the controller gives an application about one subnet.
-func (c *Cluster) problemsOf(id application.ID, subnet string) (messages []string) {
-	for _, p := range c.plan(subnet).Problems {
-		if p.Workload.ID() == id && !slices.Contains(messages, p.Message) {
-			messages = append(messages, p.Message)
-		}
-	}
-	return messages
-}
 
 // Shortage says why an application does not get the addresses that it needs, or does not have them yet.
 type Shortage struct {
@@ -143,7 +139,6 @@ func (c *Cluster) ExplainOrphan(pool *v2beta1.SpiderIPPool) (text string, isFaul
 	return "its application is gone, and " + c.explainDelayedDeletion(pool), true
 }
 
-// explainDelayedDeletion says why a pool that is to be reclaimed still exists.
 func (c *Cluster) explainDelayedDeletion(pool *v2beta1.SpiderIPPool) string {
 	isDeletion := func(change subnetplan.Change) bool { return change.Is == nil && change.Was.Name == pool.Name }
 	if slices.ContainsFunc(c.plan(pool.Labels[application.LabelSubnet]).Changes, isDeletion) {

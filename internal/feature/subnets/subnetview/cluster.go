@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -80,14 +81,6 @@ func (c *Cluster) addressUsage() *subnetplan.Usage {
 	return c.usage
 }
 
-// sortedPools returns all pools, ordered by name.
-func (c *Cluster) sortedPools() (pools []*v2beta1.SpiderIPPool) {
-	for _, name := range slices.Sorted(maps.Keys(c.Pools)) {
-		pools = append(pools, c.Pools[name])
-	}
-	return pools
-}
-
 // plan returns the controller's next plan for a subnet, which may be missing.
 func (c *Cluster) plan(subnet string) *subnetplan.Plan {
 	if !c.Settings.MakesPools() {
@@ -97,7 +90,7 @@ func (c *Cluster) plan(subnet string) *subnetplan.Plan {
 		return plan
 	}
 	state := &subnetplan.State{
-		Name: subnet, Subnet: c.Subnets[subnet], Pools: c.sortedPools(), Catalog: c.catalog(), Usage: *c.addressUsage(),
+		Name: subnet, Subnet: c.Subnets[subnet], Pools: view.InOrder(c.Pools), Catalog: c.catalog(), Usage: *c.addressUsage(),
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.NoIPv4, NoIPv6: c.NoIPv6, Now: c.Now,
 		NamespaceLabels: func(namespace string) (map[string]string, bool) {
 			labels, ok := c.NamespaceLabels[namespace]

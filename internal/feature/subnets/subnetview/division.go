@@ -9,6 +9,7 @@ import (
 	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
@@ -29,7 +30,7 @@ type Division struct {
 func (c *Cluster) Divide(name string) Division {
 	subnet := c.Subnets[name]
 	d := Division{All: addressesOf(subnet.Spec.AsPool()).Without(parseAddress(subnet.Spec.Gateway)), Pools: c.poolsOf(subnet)}
-	var inPools, ofNodes, reserved []netipx.IPRange
+	var inPools, ofNodes []netipx.IPRange
 	for _, pool := range d.Pools {
 		inPools = append(inPools, addressesOf(&pool.Spec)...)
 	}
@@ -38,21 +39,16 @@ func (c *Cluster) Divide(name string) Division {
 			ofNodes = append(ofNodes, parseAddress(a.Address)...)
 		}
 	}
-	for _, reservation := range c.Records.Reserved {
-		if addrs, _ := reservation.Spec.Addresses(); reservation.DeletionTimestamp == nil { // The valid items count.
-			reserved = append(reserved, subnetplan.SetOf(addrs)...)
-		}
-	}
 	d.InPools = subnetplan.Union(inPools).Within(d.All)
 	d.OfNodes = subnetplan.Union(ofNodes).Within(d.All).Without(d.InPools)
-	d.Free = d.All.Without(subnetplan.Union(d.InPools, d.OfNodes, reserved, c.addressUsage().Taken))
+	d.Free = d.All.Without(subnetplan.Union(d.InPools, d.OfNodes, subnetplan.ReservedBy(c.Records.Reserved), c.addressUsage().Taken))
 	return d
 }
 
 // poolsOf returns the subnet's automatic pools, and all other pools in its network.
 func (c *Cluster) poolsOf(subnet *v2beta1.SpiderSubnet) []*v2beta1.SpiderIPPool {
 	network, _ := subnet.Spec.AsPool().Prefix() // An invalid prefix overlaps nothing.
-	return slices.DeleteFunc(c.sortedPools(), func(pool *v2beta1.SpiderIPPool) bool {
+	return slices.DeleteFunc(view.InOrder(c.Pools), func(pool *v2beta1.SpiderIPPool) bool {
 		ofPool, _ := pool.Spec.Prefix()
 		isTakenFromSubnet := application.IsAutomatic(pool) && pool.Labels[application.LabelSubnet] == subnet.Name
 		return !isTakenFromSubnet && !network.Overlaps(ofPool)
@@ -61,10 +57,7 @@ func (c *Cluster) poolsOf(subnet *v2beta1.SpiderSubnet) []*v2beta1.SpiderIPPool 
 
 // addressesOf returns the addresses of a pool or a subnet, or none if the spec is invalid.
 func addressesOf(spec *v2beta1.IPPoolSpec) subnetplan.Set {
-	addrs, err := spec.Addresses()
-	if err != nil {
-		return nil
-	}
+	addrs, _ := spec.Addresses()
 	return subnetplan.SetOf(addrs)
 }
 
