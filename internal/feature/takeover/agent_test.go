@@ -74,7 +74,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 	}
 	before, wanted := map[string]map[string]string{}, map[string]string{}
 	for _, p := range s.read(t).Pools {
-		before[p.Name] = users(t, &p)
+		before[p.Name] = users(t, p)
 		maps.Copy(wanted, before[p.Name])
 	}
 	var logged logs

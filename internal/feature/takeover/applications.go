@@ -8,7 +8,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -19,8 +18,7 @@ import (
 func (r *clusterReader) readApplications(ctx context.Context) {
 	c := r.cluster
 	hasPool := map[application.ID]bool{}
-	for i := range c.Pools {
-		p := &c.Pools[i]
+	for _, p := range c.Pools {
 		if !application.IsAutomatic(p) {
 			continue
 		}
@@ -86,11 +84,4 @@ func (c *ClusterSnapshot) decodeWorkloads(s *application.Settings) (list []*subn
 		}
 	}
 	return list, byID
-}
-
-// recordResource records the resource name of a CRD's kind.
-func (r *clusterReader) recordResource(d *crd) {
-	group, _, _ := unstructured.NestedString(d.Spec, "group")
-	kind, _, _ := unstructured.NestedString(d.Spec, "names", "kind")
-	r.resourceOfKind[schema.GroupKind{Group: group, Kind: kind}], _, _ = unstructured.NestedString(d.Spec, "names", "plural")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,65 +29,52 @@ const (
 
 // ReviewReturnToSpiderpool returns the consequences of replacing Holdfast by Spiderpool.
 func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
-	var found []Finding
-	for _, r := range c.Holdfast {
-		found = append(found, Finding{FindingNeedsAction, "release " + r.Namespace + "/" + r.Name, "", fmt.Sprintf(
-			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Spiderpool. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
-	}
-	for _, r := range c.Spiderpool {
-		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
-	}
-	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewFieldsOfHoldfast(c), reviewAnnotationsOfHoldfast(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
-		planSubnetHandover(c).findings(), reviewSubnetsForSpiderpool(c), reviewHoldfastLeftovers(c))
+	return collect(c, reviewReleasesBeforeReturn, reviewFieldsOfHoldfast, reviewAnnotationsOfHoldfast, reviewPoolAllocations, reviewEndpointFinalizers,
+		reviewSubnetHandover, reviewSubnetsForSpiderpool, reviewOwnerVersions, reviewHoldfastLeftovers)
 }
 
-// reviewRoutesWithoutGateway reports the pools with a route that has no gw, which Spiderpool's CRD requires.
-func reviewRoutesWithoutGateway(c *ClusterSnapshot) []Finding {
-	var found []Finding
-	for i := range c.Pools {
-		if p := &c.Pools[i]; hasRouteWithoutGateway(p.Spec.Routes) {
-			found = append(found, Finding{FindingUnsupported, "SpiderIPPool " + p.Name, "spec.routes", adviceForRouteWithoutGateway})
-		}
+func reviewReleasesBeforeReturn(c *ClusterSnapshot, found *findings) {
+	for _, r := range c.Holdfast {
+		found.addf(FindingNeedsAction, "release "+r.Namespace+"/"+r.Name, "",
+			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Spiderpool. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)
 	}
-	return found
+	for _, r := range c.Spiderpool {
+		found.add(FindingWorksDifferently, "release "+r.Namespace+"/"+r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more")
+	}
 }
 
 // reviewPoolAllocations compares each pool's status.allocatedIPs with the addresses in use.
-func reviewPoolAllocations(c *ClusterSnapshot) []Finding {
-	var found []Finding
+func reviewPoolAllocations(c *ClusterSnapshot, found *findings) {
 	records := allocationsByPool(c)
-	for i := range c.Pools {
-		p := &c.Pools[i]
+	for _, p := range c.Pools {
 		object, record := "SpiderIPPool "+p.Name, records[p.Name]
 		text, err := v2beta1.EncodeAllocations(record)
 		switch {
 		case err != nil:
-			found = append(found, Finding{FindingUnsupported, object, "status.allocatedIPs", err.Error()})
+			found.add(FindingUnsupported, object, "status.allocatedIPs", err.Error())
 		case text != nil && len(*text) > maxAllocatedIPsBytes:
-			found = append(found, Finding{FindingUnsupported, object, "status.allocatedIPs", fmt.Sprintf("the record of %d addresses is too long for one object: move applications to other pools first", len(record))})
+			found.addf(FindingUnsupported, object, "status.allocatedIPs", "the record of %d addresses is too long for one object: move applications to other pools first", len(record))
 		case !isStatusUpToDate(p, text):
-			found = append(found, Finding{FindingNeedsAction, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them, and removes the pool's conditions", len(record))})
+			found.addf(FindingNeedsAction, object, "status.allocatedIPs", "Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them, and removes the pool's conditions", len(record))
 		}
 		if len(record) >= spiderpoolMaxAllocations {
-			found = append(found, Finding{FindingWorksDifferently, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)})
+			found.addf(FindingWorksDifferently, object, "status.allocatedIPs", "%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)
 		}
 	}
-	return found
 }
 
 // reviewEndpointFinalizers reports the SpiderEndpoints without Spiderpool's finalizer. They could be deleted
 // before Spiderpool has released their addresses.
-func reviewEndpointFinalizers(c *ClusterSnapshot) []Finding {
+func reviewEndpointFinalizers(c *ClusterSnapshot, found *findings) {
 	missing := 0
-	for i := range c.Endpoints {
-		if lacksSpiderpoolFinalizer(&c.Endpoints[i]) {
+	for _, e := range c.Endpoints {
+		if lacksSpiderpoolFinalizer(e) {
 			missing++
 		}
 	}
-	if missing == 0 {
-		return nil
+	if missing > 0 {
+		found.addf(FindingNeedsAction, "SpiderEndpoints", "metadata.finalizers", "%d lack Spiderpool's, which keeps them until their addresses are released. holdfast takeover --back adds it", missing)
 	}
-	return []Finding{{FindingNeedsAction, "SpiderEndpoints", "metadata.finalizers", fmt.Sprintf("%d lack Spiderpool's, which keeps them until their addresses are released. holdfast takeover --back adds it", missing)}}
 }
 
 func lacksSpiderpoolFinalizer(e *v2beta1.SpiderEndpoint) bool {
@@ -94,15 +82,13 @@ func lacksSpiderpoolFinalizer(e *v2beta1.SpiderEndpoint) bool {
 }
 
 // reviewHoldfastLeftovers reports Holdfast's CRDs and IPBlocks, which Spiderpool neither uses nor replaces.
-func reviewHoldfastLeftovers(c *ClusterSnapshot) []Finding {
-	var found []Finding
+func reviewHoldfastLeftovers(c *ClusterSnapshot, found *findings) {
 	if len(c.Definitions) > 0 && len(outdatedCRDs(c)) == 0 {
-		found = append(found, Finding{FindingWorksDifferently, "CustomResourceDefinitions", "", "they are Holdfast's, and Helm does not replace them: run helm show crds CHART | kubectl replace -f -, with Spiderpool's CHART"})
+		found.add(FindingWorksDifferently, "CustomResourceDefinitions", "", "they are Holdfast's, and Helm does not replace them: run helm show crds CHART | kubectl replace -f -, with Spiderpool's CHART")
 	}
 	if c.Blocks > 0 {
-		found = append(found, Finding{FindingWorksDifferently, "IPBlocks", "", fmt.Sprintf("%d are wrong as soon as Spiderpool assigns addresses: then run kubectl delete crd ipblocks.holdfast.dev, and delete /var/lib/holdfast on each node", c.Blocks)})
+		found.addf(FindingWorksDifferently, "IPBlocks", "", "%d are wrong as soon as Spiderpool assigns addresses: then run kubectl delete crd ipblocks.holdfast.dev, and delete /var/lib/holdfast on each node", c.Blocks)
 	}
-	return found
 }
 
 // poolAllocations maps the used addresses of one pool to their pods.
@@ -113,13 +99,13 @@ type poolAllocations = map[netip.Addr]v2beta1.Allocation
 // SpiderEndpoint.
 func allocationsByPool(c *ClusterSnapshot) map[string]poolAllocations {
 	stored := holder.ClusterObjects{PodsListed: true}
-	for i := range c.Pods {
-		if pod, ok := holder.PodOf(&c.Pods[i]); ok {
+	for _, p := range c.Pods {
+		if pod, ok := holder.PodOf(p); ok {
 			stored.Pods = append(stored.Pods, pod)
 		}
 	}
-	for i := range c.Endpoints {
-		stored.Endpoints = append(stored.Endpoints, holder.NewEndpoint(&c.Endpoints[i]))
+	for _, e := range c.Endpoints {
+		stored.Endpoints = append(stored.Endpoints, holder.NewEndpoint(e))
 	}
 	records := map[string]poolAllocations{}
 	for addr, e := range holder.Find(stored, holder.PolicyForSpiderpoolHandover()).Holders() {
@@ -137,9 +123,9 @@ func allocationsByPool(c *ClusterSnapshot) map[string]poolAllocations {
 
 // findPoolName returns the name of the first pool that contains the address, or "".
 func findPoolName(c *ClusterSnapshot, addr netip.Addr) string {
-	for i := range c.Pools {
-		if addrs, err := c.Pools[i].Spec.Addresses(); err == nil && addrs.Contains(addr) {
-			return c.Pools[i].Name
+	for _, p := range c.Pools {
+		if addrs, err := p.Spec.Addresses(); err == nil && addrs.Contains(addr) {
+			return p.Name
 		}
 	}
 	return ""
@@ -148,14 +134,7 @@ func findPoolName(c *ClusterSnapshot, addr netip.Addr) string {
 // isStatusUpToDate reports whether the pool's status is ready for Spiderpool: status.allocatedIPs has the
 // given value, and Holdfast's conditions are gone.
 func isStatusUpToDate(p *v2beta1.SpiderIPPool, allocatedIPs *string) bool {
-	stored := p.Status.AllocatedIPs
-	if len(p.Status.Conditions) > 0 {
-		return false
-	}
-	if stored == nil || allocatedIPs == nil {
-		return stored == allocatedIPs
-	}
-	return *stored == *allocatedIPs
+	return len(p.Status.Conditions) == 0 && reflect.DeepEqual(p.Status.AllocatedIPs, allocatedIPs)
 }
 
 // PrepareReturnToSpiderpool writes what Spiderpool needs to take over again: the complete status.allocatedIPs
@@ -173,13 +152,12 @@ func PrepareReturnToSpiderpool(ctx context.Context, config *rest.Config, c *Clus
 		return err
 	}
 	records := allocationsByPool(c)
-	for i := range c.Pools {
-		if err := writeAllocations(ctx, client.Kinds(), &c.Pools[i], records[c.Pools[i].Name]); err != nil {
+	for _, p := range c.Pools {
+		if err := writeAllocations(ctx, client.Kinds(), p, records[p.Name]); err != nil {
 			return err
 		}
 	}
-	for i := range c.Endpoints {
-		e := &c.Endpoints[i]
+	for _, e := range c.Endpoints {
 		if !lacksSpiderpoolFinalizer(e) {
 			continue
 		}
@@ -197,8 +175,8 @@ func writeAllocations(ctx context.Context, kinds *crds.Clients, p *v2beta1.Spide
 	if err != nil || isStatusUpToDate(p, text) || tooLong {
 		return err
 	}
-	next, count := p.DeepCopy(), int64(len(allocations))
-	next.Status.AllocatedIPs, next.Status.AllocatedIPCount, next.Status.Conditions = text, &count, nil
+	next := p.DeepCopy()
+	next.Status.AllocatedIPs, next.Status.AllocatedIPCount, next.Status.Conditions = text, new(int64(len(allocations))), nil
 	if _, err := kinds.IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the addresses in use to SpiderIPPool %s: %w", p.Name, err)
 	}

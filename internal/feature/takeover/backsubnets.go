@@ -1,18 +1,19 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -33,19 +34,12 @@ type subnetHandover struct {
 	statuses       map[string]v2beta1.SubnetStatus
 }
 
-// poolRecord is a value of the JSON object in a subnet's status.controlledIPPools.
-type poolRecord struct {
-	IPs         []string `json:"ips"`
-	Application string   `json:"application,omitempty"`
-}
-
 func planSubnetHandover(c *ClusterSnapshot) subnetHandover {
 	h := subnetHandover{subnets: map[string]fieldChanges{}, pools: map[string]fieldChanges{}, statuses: map[string]v2beta1.SubnetStatus{}}
 	_, workloads := c.decodeWorkloads(c.allKinds())
 	poolsOfSubnet := map[string][]*v2beta1.SpiderIPPool{}
 	serving := findServingPools(c)
-	for i := range c.Pools {
-		p := &c.Pools[i]
+	for _, p := range c.Pools {
 		s := findSubnetOfPool(c, p)
 		if s == nil {
 			continue
@@ -55,13 +49,24 @@ func planSubnetHandover(c *ClusterSnapshot) subnetHandover {
 			continue // Kubernetes would delete a pool whose owner is being deleted.
 		}
 		key := application.KeyOfPool(p)
-		if changes := changesOfPool(p, s, labelsForSpiderpool(p, s, workloads[key.Application], serving[key])); len(changes) > 0 {
+		changes := changesForFinalizer(p)
+		if labels := labelsForSpiderpool(p, s, workloads[key.Application], serving[key]); !maps.Equal(labels, p.Labels) {
+			changes["metadata.labels"] = labels
+		}
+		if metav1.GetControllerOfNoCopy(p) == nil {
+			owner := metav1.NewControllerRef(s, v2beta1.GroupVersion().WithKind("SpiderSubnet"))
+			changes["metadata.ownerReferences"] = append(slices.Clone(p.OwnerReferences), *owner)
+		}
+		if len(changes) > 0 {
 			h.pools[p.Name] = changes
 		}
 	}
-	for i := range c.Subnets {
-		s := &c.Subnets[i]
-		if changes := changesOfSubnet(s); len(changes) > 0 {
+	for _, s := range c.Subnets {
+		changes := changesForFinalizer(s)
+		if family := s.Spec.AsPool().Family(); s.Spec.IPVersion == nil && family != 0 {
+			changes["spec.ipVersion"] = family // Spiderpool's controller crashes without it.
+		}
+		if len(changes) > 0 {
 			h.subnets[s.Name] = changes
 		}
 		if status := statusForSpiderpool(s, poolsOfSubnet[s.Name]); !equality.Semantic.DeepEqual(status, s.Status) {
@@ -75,8 +80,7 @@ func planSubnetHandover(c *ClusterSnapshot) subnetHandover {
 // network, or else the one that an automatic pool names.
 func findSubnetOfPool(c *ClusterSnapshot, p *v2beta1.SpiderIPPool) *v2beta1.SpiderSubnet {
 	var ofNetwork, named *v2beta1.SpiderSubnet
-	for i := range c.Subnets {
-		s := &c.Subnets[i]
+	for _, s := range c.Subnets {
 		isNamed := s.Name == p.Labels[application.LabelSubnet]
 		switch hasNetwork := s.Spec.Subnet == p.Spec.Subnet; {
 		case hasNetwork && isNamed:
@@ -87,17 +91,13 @@ func findSubnetOfPool(c *ClusterSnapshot, p *v2beta1.SpiderIPPool) *v2beta1.Spid
 			named = s
 		}
 	}
-	if ofNetwork != nil {
-		return ofNetwork
-	}
-	return named
+	return cmp.Or(ofNetwork, named)
 }
 
 // findServingPools returns the automatic pool that Holdfast's agents select for each key: the first by rank.
 func findServingPools(c *ClusterSnapshot) map[application.PoolKey]*v2beta1.SpiderIPPool {
 	serving := map[application.PoolKey]*v2beta1.SpiderIPPool{}
-	for i := range c.Pools {
-		p := &c.Pools[i]
+	for _, p := range c.Pools {
 		if !application.IsAutomatic(p) || p.DeletionTimestamp != nil {
 			continue
 		}
@@ -126,26 +126,6 @@ func labelsForSpiderpool(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet, w *su
 	return labels
 }
 
-func changesOfPool(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet, labels map[string]string) fieldChanges {
-	changes := changesForFinalizer(p)
-	if !maps.Equal(labels, p.Labels) {
-		changes["metadata.labels"] = labels
-	}
-	if metav1.GetControllerOfNoCopy(p) == nil {
-		owner := metav1.NewControllerRef(s, v2beta1.GroupVersion().WithKind("SpiderSubnet"))
-		changes["metadata.ownerReferences"] = append(slices.Clone(p.OwnerReferences), *owner)
-	}
-	return changes
-}
-
-func changesOfSubnet(s *v2beta1.SpiderSubnet) fieldChanges {
-	changes := changesForFinalizer(s)
-	if family := s.Spec.AsPool().Family(); s.Spec.IPVersion == nil && family != 0 {
-		changes["spec.ipVersion"] = family // Spiderpool's controller crashes without it.
-	}
-	return changes
-}
-
 // changesForFinalizer returns the change that adds Spiderpool's finalizer, if the object lacks it and can get it.
 func changesForFinalizer(object metav1.Object) fieldChanges {
 	if object.GetDeletionTimestamp() != nil || slices.Contains(object.GetFinalizers(), v2beta1.Finalizer) {
@@ -166,18 +146,14 @@ func listedAddresses(spec *v2beta1.IPPoolSpec) subnetplan.Set {
 func statusForSpiderpool(s *v2beta1.SpiderSubnet, pools []*v2beta1.SpiderIPPool) v2beta1.SubnetStatus {
 	all := listedAddresses(s.Spec.AsPool())
 	var allocated subnetplan.Set
-	records := map[string]poolRecord{}
+	records := map[string]subnets.ControlledPool{}
 	for _, p := range pools {
-		addrs, record := listedAddresses(&p.Spec), poolRecord{}
-		if application.IsAutomatic(p) {
-			id, version := application.KeyOfPool(p).Application, strings.Replace(application.APIVersionOfPool(p), "/", "_", 1)
-			record.Application = strings.Join([]string{version, id.Kind, id.Namespace, id.Name}, "_")
-		} else {
+		addrs := listedAddresses(&p.Spec)
+		if !application.IsAutomatic(p) {
 			addrs = addrs.Within(all)
 		}
 		if len(addrs) > 0 {
-			record.IPs = v2beta1.FormatRanges(addrs.IPSet())
-			records[p.Name], allocated = record, append(allocated, addrs...)
+			records[p.Name], allocated = subnets.NewControlledPool(p, addrs), append(allocated, addrs...)
 		}
 	}
 	status := v2beta1.SubnetStatus{TotalIPCount: new(all.Count()), AllocatedIPCount: new(allocated.Count())}
@@ -188,26 +164,24 @@ func statusForSpiderpool(s *v2beta1.SpiderSubnet, pools []*v2beta1.SpiderIPPool)
 	return status
 }
 
-// findings returns the writes as steps that are needed.
-func (h subnetHandover) findings() []Finding {
-	var found []Finding
+// reviewSubnetHandover reports the writes as steps that are needed.
+func reviewSubnetHandover(c *ClusterSnapshot, found *findings) {
+	h := planSubnetHandover(c)
 	for _, name := range slices.Sorted(maps.Keys(h.statuses)) {
-		found = append(found, Finding{FindingNeedsAction, "SpiderSubnet " + name, "status.controlledIPPools", "Spiderpool reads here which addresses its pools have. holdfast takeover --back writes them"})
+		found.add(FindingNeedsAction, "SpiderSubnet "+name, "status.controlledIPPools", "Spiderpool reads here which addresses its pools have. holdfast takeover --back writes them")
 	}
 	if len(h.subnets) > 0 {
-		found = append(found, Finding{FindingNeedsAction, "SpiderSubnets", "", fmt.Sprintf("%d lack Spiderpool's finalizer, or spec.ipVersion. holdfast takeover --back adds them", len(h.subnets))})
+		found.addf(FindingNeedsAction, "SpiderSubnets", "", "%d lack Spiderpool's finalizer, or spec.ipVersion. holdfast takeover --back adds them", len(h.subnets))
 	}
 	if len(h.pools) > 0 {
-		found = append(found, Finding{FindingNeedsAction, "SpiderIPPools", "metadata", fmt.Sprintf("%d lack the owner reference, finalizer or labels of a subnet's pool. "+
-			"holdfast takeover --back adds them. From then on, deleting a SpiderSubnet deletes all its pools", len(h.pools))})
+		found.addf(FindingNeedsAction, "SpiderIPPools", "metadata", "%d lack the owner reference, finalizer or labels of a subnet's pool. "+
+			"holdfast takeover --back adds them. From then on, deleting a SpiderSubnet deletes all its pools", len(h.pools))
 	}
-	return found
 }
 
 // write makes the changes, and updates the snapshot's objects.
 func (h subnetHandover) write(ctx context.Context, kinds *crds.Clients, c *ClusterSnapshot) error {
-	for i := range c.Subnets {
-		s := &c.Subnets[i]
+	for _, s := range c.Subnets {
 		err := patchFields(ctx, kinds.Subnets(), s, h.subnets[s.Name])
 		if status, ok := h.statuses[s.Name]; ok && err == nil {
 			s.Status = status
@@ -217,9 +191,9 @@ func (h subnetHandover) write(ctx context.Context, kinds *crds.Clients, c *Clust
 			return fmt.Errorf("prepare SpiderSubnet %s for Spiderpool: %w", s.Name, err)
 		}
 	}
-	for i := range c.Pools {
-		if err := patchFields(ctx, kinds.IPPools(), &c.Pools[i], h.pools[c.Pools[i].Name]); err != nil {
-			return fmt.Errorf("attach SpiderIPPool %s to its SpiderSubnet: %w", c.Pools[i].Name, err)
+	for _, p := range c.Pools {
+		if err := patchFields(ctx, kinds.IPPools(), p, h.pools[p.Name]); err != nil {
+			return fmt.Errorf("attach SpiderIPPool %s to its SpiderSubnet: %w", p.Name, err)
 		}
 	}
 	return nil

@@ -62,7 +62,7 @@ func (s *spiderpool) applyPlans(t *testing.T) {
 	t.Helper()
 	c, pools := s.read(t), s.store.Kinds().IPPools()
 	for i := range c.Subnets {
-		for _, change := range planOf(t, c, &c.Subnets[i]).Changes {
+		for _, change := range planOf(t, c, c.Subnets[i]).Changes {
 			switch {
 			case change.Was == nil:
 				apitest.Must[*v2beta1.SpiderIPPool](t)(pools.Create(t.Context(), change.Is, metav1.CreateOptions{}))
@@ -116,7 +116,7 @@ func TestSpiderpoolGoesOnWithPoolsThatHoldfastMade(t *testing.T) {
 		}
 	}
 	for _, name := range []string{moved[0], "plain"} {
-		if p := poolNamed(t, c, name); !metav1.IsControlledBy(p, &c.Subnets[2]) || !slices.Contains(p.Finalizers, v2beta1.Finalizer) || p.Labels[application.LabelSubnet] != "w4" {
+		if p := poolNamed(t, c, name); !metav1.IsControlledBy(p, c.Subnets[2]) || !slices.Contains(p.Finalizers, v2beta1.Finalizer) || p.Labels[application.LabelSubnet] != "w4" {
 			t.Errorf("pool %s is not tied to its subnet: %+v", name, p.ObjectMeta)
 		}
 	}
@@ -148,9 +148,9 @@ func TestReturnToSpiderpoolNamesWhatItCannotDoWithSubnets(t *testing.T) {
 			spec: {replicas: 4, template: {metadata: {annotations: {ipam.spidernet.io/subnet: '{"ipv4":["s"]}', `+annotations+`}}}}}`)
 	}
 	c := takeover.ClusterSnapshot{
-		Subnets: parse[[]v2beta1.SpiderSubnet](t, `[{metadata: {name: s},
+		Subnets: parse[[]*v2beta1.SpiderSubnet](t, `[{metadata: {name: s},
 			spec: {subnet: 10.6.0.0/16, ips: [10.6.1.1-10.6.1.9], routes: [{dst: 10.7.0.0/16}], namespaceName: [x], maxIPsPerNamespace: 5}}]`),
-		Pools: parse[[]v2beta1.SpiderIPPool](t, `[
+		Pools: parse[[]*v2beta1.SpiderIPPool](t, `[
 			{metadata: {name: inside}, spec: {subnet: 10.6.0.0/16, ips: [10.6.1.1]}},
 			{metadata: {name: outside}, spec: {subnet: 10.6.0.0/16, ips: [10.6.2.1]}},
 			{metadata: {name: narrow}, spec: {subnet: 10.6.1.0/24, ips: [10.6.1.2]}},
@@ -158,7 +158,7 @@ func TestReturnToSpiderpoolNamesWhatItCannotDoWithSubnets(t *testing.T) {
 			{metadata: {name: elsewhere}, spec: {subnet: 10.9.0.0/16}},
 			{metadata: {name: older, labels: {ipam.spidernet.io/owner-application-gv: example.com_v1, ipam.spidernet.io/owner-application-kind: Proxy,
 				ipam.spidernet.io/owner-application-namespace: x, ipam.spidernet.io/owner-application-name: fixed}}, spec: {subnet: 10.6.0.0/16}}]`),
-		Pods:          parse[[]corev1.Pod](t, `[{metadata: {namespace: x, ownerReferences: [{apiVersion: example.com/v2, kind: Proxy, name: fixed, controller: true}]}}]`),
+		Pods:          parse[[]*corev1.Pod](t, `[{metadata: {namespace: x, ownerReferences: [{apiVersion: example.com/v2, kind: Proxy, name: fixed, controller: true}]}}]`),
 		OperatorKinds: []application.Kind{{APIVersion: "example.com/v1", Kind: "Proxy", Resource: "proxies"}},
 		Workloads: []*unstructured.Unstructured{
 			workload("apps/v1", "Deployment", "tight", ""), workload("apps/v1", "Deployment", "roomy", `ipam.spidernet.io/ippool-ip-number: "+1"`),

@@ -8,7 +8,6 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
@@ -18,24 +17,11 @@ import (
 // This file finds what differs although no object and no value says so. `helm get values` prints only the values that
 // somebody has set, and the defaults of the two charts differ.
 
-// helmValues is a decoded values file.
-type helmValues map[string]any
-
-// at returns the value at a dotted path, or nil.
-func (v helmValues) at(path string) any {
-	value, _, _ := unstructured.NestedFieldNoCopy(v, strings.Split(path, ".")...)
-	return value
-}
-
 // reviewChartDefaults reports the behaviour that differs in this cluster, unless the values file decides on it.
-func reviewChartDefaults(c *ClusterSnapshot, file []byte) (found []Finding, err error) {
-	var values helmValues
-	if err := yaml.Unmarshal(file, &values); err != nil {
-		return nil, fmt.Errorf("read the values: %w", err)
-	}
+func reviewChartDefaults(c *ClusterSnapshot, values helmValues, found *findings) {
 	differs := func(applies bool, path, message string) {
 		if applies && values.at(path) == nil {
-			found = append(found, Finding{FindingWorksDifferently, "values", path, message})
+			found.add(FindingWorksDifferently, "values", path, message)
 		}
 	}
 	hasPods := len(c.Pods) > 0
@@ -49,44 +35,35 @@ func reviewChartDefaults(c *ClusterSnapshot, file []byte) (found []Finding, err 
 	differs(hasPods, "ipam.coolDown", "a released address goes to another pod only after a cool-down of some seconds, for which a pod of a full pool waits")
 	differs(hasPods, "ipam.enableLinkDetection", "no pod starts on an interface of the node that is down or has no carrier. Set it to false if pods have to start without their network")
 	differs(hasPods, "spiderpoolAgent.tuneSysctlConfig", "Spiderpool's sysctls are gone after a node's next boot. Set it to true to keep large neighbour tables, and no strict rp_filter")
+	isForSomeNodes := func(p *v2beta1.SpiderIPPool) bool { return p.Spec.NodeAffinity != nil || len(p.Spec.NodeName) > 0 }
 	differs(slices.ContainsFunc(c.Pools, isForSomeNodes), "spiderpoolController.podNodeAffinity.enabled",
 		"new pods of a pool for some nodes get a node affinity, and one that waits on a wrong node is deleted, so that its owner replaces it. Set it to false to schedule them as before")
 	hasMetrics := values.at("spiderpoolAgent.prometheus.enabled") == true || values.at("spiderpoolController.prometheus.enabled") == true
 	differs(hasMetrics, "spiderpoolAgent.prometheus.prometheusRule.spiderpoolNames", "the metrics have other names. Set it to true if dashboards or alerts use Spiderpool's")
 
 	used := map[string]bool{}
-	for i := range c.Networks {
-		for _, plugin := range renderedPlugins(&c.Networks[i]) {
+	for _, n := range c.Networks {
+		for _, plugin := range renderedPlugins(n) {
 			used[plugin] = true
 		}
 	}
 	for _, plugin := range [][2]string{{"sriov", "Sriov"}, {"ib-sriov", "ibSriov"}, {"ipoib", "Ipoib"}, {"ovs", "Ovs"}, {"rdma", "Rdma"}} {
 		differs(used[plugin[0]], "plugins.install"+plugin[1]+"CNI", fmt.Sprintf("a network uses the plugin %s, which Holdfast's chart does not install: install it on each new node", plugin[0]))
 	}
-	return slices.Concat(found, reviewTrustedNamespaces(c, values), reviewHostPorts(c)), nil
-}
-
-func isForSomeNodes(p v2beta1.SpiderIPPool) bool {
-	return p.Spec.NodeAffinity != nil || len(p.Spec.NodeName) > 0
-}
-
-// reviewTrustedNamespaces reports the networks that the value multus.pluginNamespaces does not allow.
-func reviewTrustedNamespaces(c *ClusterSnapshot, values helmValues) (found []Finding) {
 	trusted, _, _ := unstructured.NestedStringSlice(values, "multus", "pluginNamespaces") // The chart refuses another type.
-	for i := range c.Networks {
-		if err := multus.CheckNamespaceMayChangeNodes(&c.Networks[i], strings.Join(trusted, ",")); err != nil {
-			found = append(found, Finding{FindingUnsupported, describeObject("SpiderMultusConfig", &c.Networks[i]), "spec", "Holdfast deletes its NetworkAttachmentDefinition: " + err.Error()})
+	for _, n := range c.Networks {
+		if err := multus.CheckNamespaceMayChangeNodes(n, strings.Join(trusted, ",")); err != nil {
+			found.add(FindingUnsupported, describeObject("SpiderMultusConfig", n), "spec", "Holdfast deletes its NetworkAttachmentDefinition: "+err.Error())
 		}
 	}
-	return found
+	reviewHostPorts(c, found)
 }
 
 // reviewHostPorts reports the pods with a hostPort whose eth0 is in a network with the coordinator. Only Holdfast's
 // coordinator opens such ports.
-func reviewHostPorts(c *ClusterSnapshot) (found []Finding) {
+func reviewHostPorts(c *ClusterSnapshot, found *findings) {
 	hasCoordinator := map[string]bool{}
-	for i := range c.Networks {
-		n := &c.Networks[i]
+	for _, n := range c.Networks {
 		plugins := renderedPlugins(n)
 		isRendered := n.Spec.CustomCNI == "" && !slices.Contains(plugins, "portmap")
 		hasCoordinator[n.Namespace+"/"+n.DefinitionName()] = isRendered && slices.Contains(plugins, "coordinator")
@@ -94,16 +71,14 @@ func reviewHostPorts(c *ClusterSnapshot) (found []Finding) {
 	hasHostPort := func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.HostPort != 0 })
 	}
-	for i := range c.Pods {
-		pod := &c.Pods[i]
+	for _, pod := range c.Pods {
 		if pod.Spec.HostNetwork || !slices.ContainsFunc(pod.Spec.Containers, hasHostPort) {
 			continue
 		}
 		var networks []nadv1.NetworkStatus
 		_ = bounded.JSON(pod.Annotations[nadv1.NetworkStatusAnnot], &networks) // A pod without it has no network of Multus.
 		if slices.ContainsFunc(networks, func(n nadv1.NetworkStatus) bool { return n.Default && hasCoordinator[n.Name] }) {
-			found = append(found, Finding{FindingWorksDifferently, describeObject("Pod", pod), "hostPort", "it has no effect so far, and the pod's successor opens that port on its node"})
+			found.add(FindingWorksDifferently, describeObject("Pod", pod), "hostPort", "it has no effect so far, and the pod's successor opens that port on its node")
 		}
 	}
-	return found
 }

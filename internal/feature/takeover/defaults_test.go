@@ -28,7 +28,7 @@ func TestNetworkWhoseFirstPluginChangesIsNamedInBothDirections(t *testing.T) {
 		if err := yaml.UnmarshalStrict([]byte("{"+spec+"}"), &n.Spec); err != nil {
 			t.Fatal(err)
 		}
-		c := &takeover.ClusterSnapshot{Networks: []v2beta1.SpiderMultusConfig{n}}
+		c := &takeover.ClusterSnapshot{Networks: []*v2beta1.SpiderMultusConfig{&n}}
 		for says, found := range map[string][]takeover.Finding{"add ifacer to": takeover.ReviewSwitchToHoldfast(c), "add vlan to": takeover.ReviewReturnToSpiderpool(c)} {
 			if len(short(found)) > 0 != changes || strings.Contains(fmt.Sprint(found), says) != changes {
 				t.Errorf("%s: %v", spec, found)

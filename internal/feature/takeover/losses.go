@@ -54,36 +54,29 @@ func (r *clusterReader) readDefinition(ctx context.Context, d *crd) {
 		return
 	}
 	shipped, ok := c.shipped[d.Name]
-	if !ok {
-		r.readUnknownKind(ctx, &installed)
+	if !ok { // Holdfast does not have this kind.
+		if i := slices.IndexFunc(installed.Versions, func(v definitionVersion) bool { return v.Served }); i >= 0 {
+			forEachObject(ctx, r, newGVR(installed.Group, installed.Versions[i].Name, installed.Names.Plural), func(o *metav1.PartialObjectMetadata) {
+				c.ofUnknownKinds = append(c.ofUnknownKinds, describeObject(installed.Names.Kind, o))
+			})
+		}
 		return
 	}
 	name := shipped.version.Name
-	version := installed.servedVersion(name)
-	if version != nil {
-		r.installedSchemas[d.Name] = version.Schema.Root
+	served := slices.IndexFunc(installed.Versions, func(v definitionVersion) bool { return v.Served && v.Name == name })
+	if served >= 0 {
+		r.installedSchemas[d.Name] = installed.Versions[served].Schema.Root
 	}
 	others := slices.DeleteFunc(slices.Clone(d.Status.StoredVersions), func(stored string) bool { return stored == name })
 	switch {
-	case version == nil:
-		c.otherVersions = append(c.otherVersions, Finding{FindingUnsupported, object, "spec.versions", fmt.Sprintf(
-			"it does not serve %s, the only version that Holdfast reads: install a Spiderpool that stores its objects in that version%s", name, changesNothing)})
+	case served < 0:
+		c.otherVersions.addf(FindingUnsupported, object, "spec.versions",
+			"it does not serve %s, the only version that Holdfast reads: install a Spiderpool that stores its objects in that version%s", name, changesNothing)
 	case len(others) > 0:
-		c.otherVersions = append(c.otherVersions, Finding{FindingUnsupported, object, "status.storedVersions", fmt.Sprintf(
+		c.otherVersions.addf(FindingUnsupported, object, "status.storedVersions",
 			"objects may be stored as %s, and Holdfast reads only %s: migrate them to that storage version, and remove the others from this list%s",
-			strings.Join(others, " and "), name, changesNothing)})
+			strings.Join(others, " and "), name, changesNothing)
 	}
-}
-
-// readUnknownKind notes the objects of a kind that Holdfast does not have.
-func (r *clusterReader) readUnknownKind(ctx context.Context, d *definitionSpec) {
-	i := slices.IndexFunc(d.Versions, func(v definitionVersion) bool { return v.Served })
-	if i < 0 {
-		return
-	}
-	forEachObject(ctx, r, newGVR(d.Group, d.Versions[i].Name, d.Names.Plural), func(o *metav1.PartialObjectMetadata) {
-		r.cluster.ofUnknownKinds = append(r.cluster.ofUnknownKinds, describeObject(d.Names.Kind, o))
-	})
 }
 
 // compareWithSchema notes the parts of an object that Holdfast's schema does not know. It ignores other projects' kinds.
@@ -134,43 +127,43 @@ func CheckReplacement(ctx context.Context, config *rest.Config, definition []byt
 	return nil
 }
 
-// reviewLosses returns the findings about all that is stored and that Holdfast lacks.
-func reviewLosses(c *ClusterSnapshot) []Finding {
-	found := slices.Concat(c.otherVersions, reviewCloudProviders(c))
+// reviewLosses reports all that is stored and that Holdfast lacks.
+func reviewLosses(c *ClusterSnapshot, found *findings) {
+	*found = append(*found, c.otherVersions...)
+	reviewCloudProviders(c, found)
 	for _, m := range c.mismatches {
 		switch {
 		case m.isLoss() && c.DropsUnknownFields:
-			found = append(found, Finding{FindingNeedsAction, m.object, m.path, fmt.Sprintf(
-				"Holdfast has no such field, so its value %s would be lost. With --drop-unknown-fields, holdfast takeover drops it", describeValue(m.value))})
+			found.addf(FindingNeedsAction, m.object, m.path,
+				"Holdfast has no such field, so its value %s would be lost. With --drop-unknown-fields, holdfast takeover drops it", describeValue(m.value))
 		case m.isLoss():
-			found = append(found, Finding{FindingNeedsAction, m.object, m.path, fmt.Sprintf(
-				"Holdfast has no such field, so its value %s would be lost: remove it, or run holdfast takeover --drop-unknown-fields%s", describeValue(m.value), changesNothing)})
+			found.addf(FindingNeedsAction, m.object, m.path,
+				"Holdfast has no such field, so its value %s would be lost: remove it, or run holdfast takeover --drop-unknown-fields%s", describeValue(m.value), changesNothing)
 		case m.allowed != nil && m.path != "spec.cniType": // reviewNetworks reports an unknown type.
-			found = append(found, Finding{FindingUnsupported, m.object, m.path, fmt.Sprintf("Holdfast does not know the value %s: use one of %s", describeValue(m.value), describeValue(m.allowed))})
+			found.addf(FindingUnsupported, m.object, m.path, "Holdfast does not know the value %s: use one of %s", describeValue(m.value), describeValue(m.allowed))
 		}
 	}
 	for _, object := range c.ofUnknownKinds {
-		found = append(found, Finding{FindingUnsupported, object, "", "Holdfast has no such kind: the object stays, and has no effect. Delete it if no pod depends on it"})
+		found.add(FindingUnsupported, object, "", "Holdfast has no such kind: the object stays, and has no effect. Delete it if no pod depends on it")
 	}
-	return slices.Concat(found, reviewPrunedDefaults(c), reviewLogOptions(c))
+	reviewPrunedDefaults(c, found)
+	reviewLogOptions(c, found)
 }
 
-// reviewPrunedDefaults returns one finding for each unknown field of a kind that only has its default. Such a field
+// reviewPrunedDefaults has one finding for each unknown field of a kind that only has its default. Such a field
 // cannot be removed, and returns with Spiderpool's CRD.
-func reviewPrunedDefaults(c *ClusterSnapshot) []Finding {
+func reviewPrunedDefaults(c *ClusterSnapshot, found *findings) {
 	index := regexp.MustCompile(`\[\d+\]`)
-	var found []Finding
 	for _, m := range c.mismatches {
 		if !m.isDefault {
 			continue
 		}
 		f := Finding{FindingWorksDifferently, m.kind + "s", index.ReplaceAllString(m.path, "[*]"), fmt.Sprintf(
 			"Holdfast has no such field, and drops it where it has Spiderpool's default, %s", describeValue(m.value))}
-		if !slices.Contains(found, f) {
-			found = append(found, f)
+		if !slices.Contains(*found, f) {
+			*found = append(*found, f)
 		}
 	}
-	return found
 }
 
 // describeValue returns a value as JSON, without its end if it is long.
@@ -183,43 +176,38 @@ func describeValue(value any) string {
 	return string(text)
 }
 
-// reviewCloudProviders returns a finding for each pool and network whose interfaces a cloud provider creates. Holdfast
+// reviewCloudProviders reports each pool and network whose interfaces a cloud provider creates. Holdfast
 // would assign addresses that the cloud does not route.
-func reviewCloudProviders(c *ClusterSnapshot) []Finding {
-	var found []Finding
-	for i := range c.Pools {
-		p := &c.Pools[i]
+func reviewCloudProviders(c *ClusterSnapshot, found *findings) {
+	for _, p := range c.Pools {
 		marks := map[string]map[string]string{"annotations": p.Annotations, "labels": p.Labels}
 		for _, where := range slices.Sorted(maps.Keys(marks)) {
 			if provider, ok := marks[where][cloudProviderKey]; ok {
-				found = append(found, Finding{FindingUnsupported, describeObject("SpiderIPPool", p), "metadata." + where + "[" + cloudProviderKey + "]", fmt.Sprintf(
-					"the cloud provider %s supplies its addresses, and Holdfast works with no cloud provider: move its pods to another pool, and delete it%s", cmp.Or(provider, `""`), changesNothing)})
+				found.addf(FindingUnsupported, describeObject("SpiderIPPool", p), "metadata."+where+"["+cloudProviderKey+"]",
+					"the cloud provider %s supplies its addresses, and Holdfast works with no cloud provider: move its pods to another pool, and delete it%s", cmp.Or(provider, `""`), changesNothing)
 				break
 			}
 		}
 	}
-	for i := range c.Networks {
-		if n := &c.Networks[i]; n.Spec.CNIType == multus.CNITypeOfClouds {
-			found = append(found, Finding{FindingUnsupported, describeObject("SpiderMultusConfig", n), "spec.cniType",
-				n.Spec.CNIType + " needs a cloud provider, and Holdfast works with none: move its pods to another network, and delete it" + changesNothing})
+	for _, n := range c.Networks {
+		if n.Spec.CNIType == multus.CNITypeOfClouds {
+			found.add(FindingUnsupported, describeObject("SpiderMultusConfig", n), "spec.cniType",
+				n.Spec.CNIType+" needs a cloud provider, and Holdfast works with none: move its pods to another network, and delete it"+changesNothing)
 		}
 	}
-	return found
 }
 
-// reviewLogOptions returns a finding for each logOptions, which Holdfast stores and ignores.
-func reviewLogOptions(c *ClusterSnapshot) []Finding {
-	var found []Finding
+// reviewLogOptions reports each logOptions, which Holdfast stores and ignores.
+func reviewLogOptions(c *ClusterSnapshot, found *findings) {
 	add := func(object, path string, options *v2beta1.LogOptions) {
 		if options != nil {
-			found = append(found, Finding{FindingWorksDifferently, object, path, "it stays, and has no effect: Holdfast's plugins write no log files, and their errors are in the pod's events"})
+			found.add(FindingWorksDifferently, object, path, "it stays, and has no effect: Holdfast's plugins write no log files, and their errors are in the pod's events")
 		}
 	}
-	for i := range c.Coordinators {
-		add("SpiderCoordinator "+c.Coordinators[i].Name, "spec.logOptions", c.Coordinators[i].Spec.LogOptions)
+	for _, coordinator := range c.Coordinators {
+		add("SpiderCoordinator "+coordinator.Name, "spec.logOptions", coordinator.Spec.LogOptions)
 	}
-	for i := range c.Networks {
-		n := &c.Networks[i]
+	for _, n := range c.Networks {
 		if n.Spec.IPAM != nil {
 			add(describeObject("SpiderMultusConfig", n), "spec.ipam.logOptions", n.Spec.IPAM.LogOptions)
 		}
@@ -227,24 +215,23 @@ func reviewLogOptions(c *ClusterSnapshot) []Finding {
 			add(describeObject("SpiderMultusConfig", n), "spec.coordinator.logOptions", n.Spec.Coordinator.LogOptions)
 		}
 	}
-	return found
 }
 
 // wouldLoseSomething reports whether Holdfast's CRDs must not replace the installed ones yet.
 func (c *ClusterSnapshot) wouldLoseSomething() bool {
 	losesFields := !c.DropsUnknownFields && slices.ContainsFunc(c.mismatches, storedMismatch.isLoss)
-	return losesFields || len(c.otherVersions) > 0 || len(reviewCloudProviders(c)) > 0
+	return losesFields || len(c.otherVersions) > 0 || len(collect(c, reviewCloudProviders)) > 0
 }
 
-// describeIntact says how many objects of a kind neither lose a field nor are unsupported, as "all 4" or "3 of 4".
-func describeIntact(c *ClusterSnapshot, kind string, total int, found []Finding) string {
+// describeIntact says how many objects of a kind neither lose a field nor were found unsupported, as "all 4" or "3 of 4".
+func describeIntact(c *ClusterSnapshot, kind string, total int, found findings) string {
 	harmed := map[string]bool{}
 	for _, m := range c.mismatches {
 		if m.kind == kind && !m.isDefault {
 			harmed[m.object] = true
 		}
 	}
-	for _, f := range slices.Concat(found, reviewCloudProviders(c)) {
+	for _, f := range found {
 		if f.Result == FindingUnsupported && strings.HasPrefix(f.Object, kind+" ") {
 			harmed[f.Object] = true
 		}

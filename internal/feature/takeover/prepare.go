@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -24,26 +23,20 @@ func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *Cluste
 	if len(c.Spiderpool) > 0 || c.wouldLoseSomething() {
 		return nil
 	}
-	client, err := dynamic.NewForConfig(config)
-	if err != nil {
-		return err
-	}
 	api, err := cluster.New(cluster.NewRESTConfig(config, "holdfast-takeover"), nil)
 	if err != nil {
 		return err
 	}
-	for i := range c.Pools {
-		p := &c.Pools[i]
+	for _, p := range c.Pools {
 		others := admission.OwnersExceptSpiderSubnets(p)
 		if len(others) == len(p.OwnerReferences) {
 			continue
 		}
-		if _, err := kube.PatchField(ctx, client.Resource(spiderpoolResource("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
+		if _, err := kube.PatchField(ctx, api.Kinds().IPPools(), p, "metadata.ownerReferences", others); err != nil {
 			return fmt.Errorf("remove the SpiderSubnet from the owners of pool %s: %w", p.Name, err)
 		}
 	}
-	for i := range c.Subnets {
-		s := &c.Subnets[i]
+	for _, s := range c.Subnets {
 		if !hasObsoleteFinalizer(s) {
 			continue
 		}

@@ -35,12 +35,12 @@ import (
 type ClusterSnapshot struct {
 	// Version is the version of the API server, such as v1.37.2.
 	Version      string
-	Pools        []v2beta1.SpiderIPPool
-	Networks     []v2beta1.SpiderMultusConfig
-	Coordinators []v2beta1.SpiderCoordinator
-	Endpoints    []v2beta1.SpiderEndpoint
-	Pods         []corev1.Pod
-	Subnets      []v2beta1.SpiderSubnet
+	Pools        []*v2beta1.SpiderIPPool
+	Networks     []*v2beta1.SpiderMultusConfig
+	Coordinators []*v2beta1.SpiderCoordinator
+	Endpoints    []*v2beta1.SpiderEndpoint
+	Pods         []*corev1.Pod
+	Subnets      []*v2beta1.SpiderSubnet
 	Reserved     []*v2beta1.SpiderReservedIP
 	// Workloads are the objects that name a subnet for their pods, or have an automatic pool.
 	Workloads []*unstructured.Unstructured
@@ -75,7 +75,7 @@ type ClusterSnapshot struct {
 	// ofUnknownKinds names the objects of Spiderpool's kinds that Holdfast does not have.
 	ofUnknownKinds []string
 	// otherVersions has a finding for each CRD whose objects are stored in an API version that Holdfast lacks.
-	otherVersions []Finding
+	otherVersions findings
 }
 
 // ObjectAnnotations holds annotations that apply to pods.
@@ -108,16 +108,6 @@ func newGVR(group, version, name string) schema.GroupVersionResource {
 	return schema.GroupVersionResource{Group: group, Version: version, Resource: name}
 }
 
-func spiderpoolResource(name string) schema.GroupVersionResource {
-	return v2beta1.GroupVersion().WithResource(name)
-}
-
-// crdResource is the resource of CustomResourceDefinitions.
-func crdResource() schema.GroupVersionResource {
-	return newGVR("apiextensions.k8s.io", "v1", "customresourcedefinitions")
-}
-
-// clusterReader reads API objects into a Cluster.
 type clusterReader struct {
 	client  dynamic.Interface
 	cluster *ClusterSnapshot
@@ -188,38 +178,31 @@ func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema
 	}
 }
 
+func listSpiderpoolObjects[T any](ctx context.Context, r *clusterReader, resource string) (all []*T) {
+	forEachObject(ctx, r, v2beta1.GroupVersion().WithResource(resource), func(object *T) { all = append(all, object) })
+	return all
+}
+
 // readCustomResources reads the custom resources of Spiderpool and Holdfast, and their CRDs.
 func (r *clusterReader) readCustomResources(ctx context.Context) {
 	c := r.cluster
 	// The CRDs come first, because each object is compared with its schemas.
-	forEachObject(ctx, r, crdResource(), func(d *crd) {
-		r.recordResource(d)
-		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
+	forEachObject(ctx, r, newGVR("apiextensions.k8s.io", "v1", "customresourcedefinitions"), func(d *crd) {
+		group, _, _ := unstructured.NestedString(d.Spec, "group")
+		kind, _, _ := unstructured.NestedString(d.Spec, "names", "kind")
+		r.resourceOfKind[schema.GroupKind{Group: group, Kind: kind}], _, _ = unstructured.NestedString(d.Spec, "names", "plural")
+		if group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
 			c.Definitions[d.Name] = d.Spec
 			r.readDefinition(ctx, d)
 		}
 	})
-	forEachObject(ctx, r, spiderpoolResource("spidercoordinators"), func(s *v2beta1.SpiderCoordinator) {
-		c.Coordinators = append(c.Coordinators, *s)
-	})
-	forEachObject(ctx, r, spiderpoolResource("spiderippools"), func(p *v2beta1.SpiderIPPool) {
-		c.Pools = append(c.Pools, *p)
-	})
-	forEachObject(ctx, r, spiderpoolResource("spidermultusconfigs"), func(n *v2beta1.SpiderMultusConfig) {
-		c.Networks = append(c.Networks, *n)
-	})
-	forEachObject(ctx, r, spiderpoolResource("spiderendpoints"), func(e *v2beta1.SpiderEndpoint) {
-		c.Endpoints = append(c.Endpoints, *e)
-	})
-	forEachObject(ctx, r, spiderpoolResource("spidersubnets"), func(s *v2beta1.SpiderSubnet) {
-		c.Subnets = append(c.Subnets, *s)
-	})
-	forEachObject(ctx, r, spiderpoolResource("spiderreservedips"), func(reserved *v2beta1.SpiderReservedIP) {
-		c.Reserved = append(c.Reserved, reserved)
-	})
-	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) {
-		c.Blocks++
-	})
+	c.Coordinators = listSpiderpoolObjects[v2beta1.SpiderCoordinator](ctx, r, "spidercoordinators")
+	c.Pools = listSpiderpoolObjects[v2beta1.SpiderIPPool](ctx, r, "spiderippools")
+	c.Networks = listSpiderpoolObjects[v2beta1.SpiderMultusConfig](ctx, r, "spidermultusconfigs")
+	c.Endpoints = listSpiderpoolObjects[v2beta1.SpiderEndpoint](ctx, r, "spiderendpoints")
+	c.Subnets = listSpiderpoolObjects[v2beta1.SpiderSubnet](ctx, r, "spidersubnets")
+	c.Reserved = listSpiderpoolObjects[v2beta1.SpiderReservedIP](ctx, r, "spiderreservedips")
+	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) { c.Blocks++ })
 }
 
 // crd holds the metadata, the untyped spec and the stored versions of a CustomResourceDefinition.
@@ -235,14 +218,14 @@ type crd struct {
 func (r *clusterReader) readWorkloads(ctx context.Context) {
 	c := r.cluster
 	add := func(kind string, o *metav1.ObjectMeta, t *corev1.PodTemplateSpec) {
-		if !inheritsPodTemplateFromOwner(o) {
+		// These owners have the same pod template, so only they need a review. A workload of an operator needs its own.
+		if !isControlledBy(o, "Deployment", "CronJob") {
 			c.Templates = append(c.Templates, ObjectAnnotations{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
 		}
 	}
 	forEachObject(ctx, r, newGVR("", "v1", "pods"), func(p *corev1.Pod) {
-		c.Pods = append(c.Pods, *p)
-		owner := metav1.GetControllerOf(p)
-		if owner == nil || !slices.Contains([]string{"ReplicaSet", "StatefulSet", "DaemonSet", "Job"}, owner.Kind) {
+		c.Pods = append(c.Pods, p)
+		if !isControlledBy(p, "ReplicaSet", "StatefulSet", "DaemonSet", "Job") {
 			c.Templates = append(c.Templates, ObjectAnnotations{Object: "Pod " + p.Namespace + "/" + p.Name, Annotations: p.Annotations})
 		}
 	})
@@ -276,27 +259,22 @@ func (r *clusterReader) readWorkloads(ctx context.Context) {
 	})
 }
 
-// inheritsPodTemplateFromOwner reports whether a Deployment or CronJob owns the workload. The workload's pod
-// template is then a copy of the owner's, so only the owner needs a review. A workload that an operator owns
-// is reviewed itself.
-func inheritsPodTemplateFromOwner(o *metav1.ObjectMeta) bool {
+func isControlledBy(o metav1.Object, kinds ...string) bool {
 	owner := metav1.GetControllerOf(o)
-	return owner != nil && slices.Contains([]string{"Deployment", "CronJob"}, owner.Kind)
+	return owner != nil && slices.Contains(kinds, owner.Kind)
 }
 
 // recordIPAMHelmRelease records the Helm release that an object belongs to, and reports whether that is a
 // release of Spiderpool or Holdfast. Other releases are ignored.
 func (c *ClusterSnapshot) recordIPAMHelmRelease(o *metav1.ObjectMeta) (added bool) {
-	chart := o.Labels["helm.sh/chart"]
 	release := HelmRelease{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
 	for prefix, releases := range map[string]*[]HelmRelease{"spiderpool-": &c.Spiderpool, "holdfast-": &c.Holdfast} {
-		if !strings.HasPrefix(chart, prefix) {
-			continue
+		if strings.HasPrefix(o.Labels["helm.sh/chart"], prefix) {
+			if !slices.Contains(*releases, release) {
+				*releases = append(*releases, release)
+			}
+			return true
 		}
-		if !slices.Contains(*releases, release) {
-			*releases = append(*releases, release)
-		}
-		return true
 	}
 	return false
 }

@@ -11,8 +11,8 @@ import (
 )
 
 func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
-	pool := func(name string, labels map[string]string, ips ...string) v2beta1.SpiderIPPool {
-		return v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips}}
+	pool := func(name string, labels map[string]string, ips ...string) *v2beta1.SpiderIPPool {
+		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips}}
 	}
 	vlan := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "vlan"}}
 	vlan.Spec.CNIType = v2beta1.CNITypeVlan
@@ -21,11 +21,11 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 	wrong.Spec.CNIType = v2beta1.CNITypeMacvlan
 	c := takeover.ClusterSnapshot{
 		Version: "v1.30.9+k3s1", Blocks: 1, Settings: settingsOf(t, ""),
-		Pools: []v2beta1.SpiderIPPool{
+		Pools: []*v2beta1.SpiderIPPool{
 			pool("auto4-web", map[string]string{"ipam.spidernet.io/owner-application-name": "web"}, "10.6.0.1"),
 			pool("left", nil, "10.6.0.2-10.6.0.5"), pool("right", nil, "10.6.0.5"), pool("nonsense", nil, "x"),
 		},
-		Networks: []v2beta1.SpiderMultusConfig{vlan, wrong},
+		Networks: []*v2beta1.SpiderMultusConfig{&vlan, &wrong},
 		Templates: []takeover.ObjectAnnotations{
 			{Object: "Deployment n/web", Annotations: map[string]string{"ipam.spidernet.io/subnet": "{}", "ipam.spidernet.io/ippool": "{}"}},
 			{Object: "Namespace n", Annotations: map[string]string{"cni.spidernet.io/rdma-resource-inject": "x"}},
@@ -103,11 +103,11 @@ func TestReportIsTextWhateverTheClusterSays(t *testing.T) {
 }
 
 func TestReturnToSpiderpoolNamesRoutesWithoutGw(t *testing.T) {
-	pool := func(name, gw string) v2beta1.SpiderIPPool {
+	pool := func(name, gw string) *v2beta1.SpiderIPPool {
 		spec := v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", Routes: []v2beta1.Route{{Dst: "10.7.0.0/16", Gw: gw}}}
-		return v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
+		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
 	}
-	found := takeover.ReviewReturnToSpiderpool(&takeover.ClusterSnapshot{Pools: []v2beta1.SpiderIPPool{pool("with", "10.6.0.2"), pool("without", "")}})
+	found := takeover.ReviewReturnToSpiderpool(&takeover.ClusterSnapshot{Pools: []*v2beta1.SpiderIPPool{pool("with", "10.6.0.2"), pool("without", "")}})
 	if len(found) != 1 || found[0].Result != takeover.FindingUnsupported || found[0].Object != "SpiderIPPool without" {
 		t.Errorf("the findings are %+v, want one about the pool without gw", found)
 	}

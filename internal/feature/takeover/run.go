@@ -67,7 +67,7 @@ func Prepare(ctx context.Context, o Options, step func(text string)) (*Report, e
 	if err != nil {
 		return nil, err
 	}
-	before, defaults := review(found), reviewPrunedDefaults(found)
+	before, defaults := review(found), collect(found, reviewPrunedDefaults)
 	var failed error
 	if !o.DryRun && len(found.Unread) == 0 {
 		step("Changing CRDs and objects")
@@ -87,12 +87,16 @@ func Prepare(ctx context.Context, o Options, step func(text string)) (*Report, e
 }
 
 // reviewValuesOfRun returns the findings about the values that the file sets, and about those that it leaves to the chart.
-func reviewValuesOfRun(o Options, c *ClusterSnapshot) (found []Finding, err error) {
+func reviewValuesOfRun(o Options, c *ClusterSnapshot) (found findings, err error) {
 	if !o.Back {
-		found, err = reviewChartDefaults(c, o.Values)
+		values, err := decodeValues(o.Values)
+		if err != nil {
+			return nil, err
+		}
+		reviewChartDefaults(c, values, &found)
 	}
-	if err != nil || o.Values == nil {
-		return found, err
+	if o.Values == nil {
+		return found, nil
 	}
 	set, err := ReviewHelmValues(o.Values)
 	return append(found, set...), err

@@ -53,16 +53,6 @@ func convert[T any](value any) (into T, err error) {
 	return into, err
 }
 
-// servedVersion returns the named version, or nil if the API server does not serve it.
-func (d *definitionSpec) servedVersion(name string) *definitionVersion {
-	for i := range d.Versions {
-		if v := &d.Versions[i]; v.Name == name && v.Served {
-			return v
-		}
-	}
-	return nil
-}
-
 // shippedCRD is one of Holdfast's CustomResourceDefinitions. Each has one version.
 type shippedCRD struct {
 	crd
@@ -70,7 +60,6 @@ type shippedCRD struct {
 	version definitionVersion
 }
 
-// shippedCRDs returns Holdfast's CustomResourceDefinitions by name.
 func shippedCRDs() (map[string]shippedCRD, error) {
 	paths, err := fs.Glob(crds.YAML(), "yaml/*.yaml")
 	if err != nil {

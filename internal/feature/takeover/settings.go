@@ -5,7 +5,6 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/charts"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
@@ -39,12 +38,8 @@ type subnetValues struct {
 // chart's templates/_subnets.tpl has the same rules.
 func ReadSubnetSettings(file []byte) (SubnetSettings, error) {
 	var defaults subnetValues
-	text, err := charts.Holdfast().ReadFile("holdfast/values.yaml")
-	if err == nil {
-		err = yaml.Unmarshal(text, &defaults)
-	}
-	if err != nil {
-		return SubnetSettings{}, fmt.Errorf("read values.yaml of the chart: %w", err)
+	if err := readChartFile("values.yaml", &defaults); err != nil {
+		return SubnetSettings{}, err
 	}
 	v := defaults
 	auto, defaultAuto := &v.IPAM.SpiderSubnet.AutoPool, &defaults.IPAM.SpiderSubnet.AutoPool

@@ -24,34 +24,32 @@ const (
 
 const ownersValue = "ipam.spiderSubnet.autoPool.owners"
 
-// reviewSubnets returns the findings about the SpiderSubnets themselves.
-func reviewSubnets(c *ClusterSnapshot) []Finding {
+func reviewSubnets(c *ClusterSnapshot, found *findings) {
 	if len(c.Subnets) == 0 {
-		return nil
+		return
 	}
-	var found []Finding
 	withFinalizer := 0
-	for i := range c.Subnets {
-		s := &c.Subnets[i]
+	for _, s := range c.Subnets {
 		if field, advice := findSchemaViolation(s); advice != "" {
-			found = append(found, Finding{FindingUnsupported, "SpiderSubnet " + s.Name, field, advice})
+			found.add(FindingUnsupported, "SpiderSubnet "+s.Name, field, advice)
 		}
 		if s.DeletionTimestamp != nil {
-			found = append(found, Finding{FindingWorksDifferently, "SpiderSubnet " + s.Name, "metadata.deletionTimestamp",
-				"it is being deleted, and Holdfast does not wait for its pools: to keep it, create it again once it is gone"})
+			found.add(FindingWorksDifferently, "SpiderSubnet "+s.Name, "metadata.deletionTimestamp",
+				"it is being deleted, and Holdfast does not wait for its pools: to keep it, create it again once it is gone")
 		}
 		if hasObsoleteFinalizer(s) {
 			withFinalizer++
 		}
 	}
 	if withFinalizer > 0 {
-		found = append(found, Finding{FindingNeedsAction, "SpiderSubnets", "metadata.finalizers",
-			fmt.Sprintf("%d have Spiderpool's, which would block their deletion. holdfast takeover removes it", withFinalizer)})
+		found.addf(FindingNeedsAction, "SpiderSubnets", "metadata.finalizers",
+			"%d have Spiderpool's, which would block their deletion. holdfast takeover removes it", withFinalizer)
 	}
 	if !c.Settings.EnableSubnets {
-		return append(found, Finding{FindingWorksDifferently, "SpiderSubnets", "", "the values switch subnets off, so nothing acts on them"})
+		found.add(FindingWorksDifferently, "SpiderSubnets", "", "the values switch subnets off, so nothing acts on them")
+		return
 	}
-	return append(found, Finding{FindingWorksAsBefore, "SpiderSubnets", "", fmt.Sprintf("all %d, with their pools. Deleting one no longer deletes the pools that you wrote", len(c.Subnets))})
+	found.addf(FindingWorksAsBefore, "SpiderSubnets", "", "all %d, with their pools. Deleting one no longer deletes the pools that you wrote", len(c.Subnets))
 }
 
 // hasObsoleteFinalizer reports whether Spiderpool's finalizer can be removed without completing a deletion.
@@ -83,37 +81,38 @@ func findSchemaViolation(s *v2beta1.SpiderSubnet) (field, advice string) {
 	return "", ""
 }
 
-// reviewAutomaticPools returns what Holdfast's controller will change in the automatic pools.
-func reviewAutomaticPools(c *ClusterSnapshot) []Finding {
-	var found []Finding
+// reviewAutomaticPools reports what Holdfast's controller will change in the automatic pools.
+func reviewAutomaticPools(c *ClusterSnapshot, found *findings) {
 	workloads, byID := c.decodeWorkloads(&c.Settings.Settings)
+	var invalid findings
 	automatic := 0
-	for i := range c.Pools {
-		if !application.IsAutomatic(&c.Pools[i]) {
+	for _, p := range c.Pools {
+		if !application.IsAutomatic(p) {
 			continue
 		}
 		automatic++
-		if w := byID[application.KeyOfPool(&c.Pools[i]).Application]; w != nil && w.Err != nil {
-			found = append(found, Finding{FindingUnsupported, w.ID().String(), "", w.Err.Error() + ". Until then, new pods do not start"})
+		if w := byID[application.KeyOfPool(p).Application]; w != nil && w.Err != nil {
+			invalid.add(FindingUnsupported, w.ID().String(), "", w.Err.Error()+". Until then, new pods do not start")
 		}
 	}
 	switch {
 	case c.Settings.MakesPools():
-		found = slices.Concat(slices.Compact(found), reviewOperatorKinds(c), reviewSubnetPlans(c, workloads, byID))
+		*found = append(*found, slices.Compact(invalid)...)
+		reviewOperatorKinds(c, found)
+		reviewSubnetPlans(c, workloads, byID, found)
 	case automatic > 0:
-		return []Finding{{FindingUnsupported, "values", "ipam.spiderSubnet", fmt.Sprintf("they switch automatic pools off, and the cluster has %d, whose applications could start no new pods: "+
-			"set ipam.spiderSubnet.enable and ipam.spiderSubnet.autoPool.enable to true, and remove ipam.enableSpiderSubnet", automatic)}}
+		found.addf(FindingUnsupported, "values", "ipam.spiderSubnet", "they switch automatic pools off, and the cluster has %d, whose applications could start no new pods: "+
+			"set ipam.spiderSubnet.enable and ipam.spiderSubnet.autoPool.enable to true, and remove ipam.enableSpiderSubnet", automatic)
+		return
 	}
 	if automatic > 0 {
-		found = append(found, Finding{FindingWorksAsBefore, "automatic pools", "", fmt.Sprintf("%d go on serving their applications, under the same names", automatic)})
+		found.addf(FindingWorksAsBefore, "automatic pools", "", "%d go on serving their applications, under the same names", automatic)
 	}
-	return found
 }
 
 // reviewOperatorKinds reports the kinds that have automatic pools and that the chart's values do not list.
 // Spiderpool needs no such list.
-func reviewOperatorKinds(c *ClusterSnapshot) []Finding {
-	var found []Finding
+func reviewOperatorKinds(c *ClusterSnapshot, found *findings) {
 	var owners []application.Kind
 	if listed := c.Settings.OperatorKinds; listed != nil {
 		owners = slices.Clone(*listed)
@@ -124,24 +123,24 @@ func reviewOperatorKinds(c *ClusterSnapshot) []Finding {
 		switch {
 		case isListed:
 		case kind.Annotations == "": // The controller would take a listed kind's pools for unwanted.
-			found = append(found, Finding{FindingWorksDifferently, "kind " + kind.GroupKind().String(), "", "its pools go on serving, but are neither resized nor deleted, and new objects get none. " +
-				"No object has the pods' annotations at a path that " + ownersValue + " could name: give new objects a SpiderIPPool"})
+			found.add(FindingWorksDifferently, "kind "+kind.GroupKind().String(), "", "its pools go on serving, but are neither resized nor deleted, and new objects get none. "+
+				"No object has the pods' annotations at a path that "+ownersValue+" could name: give new objects a SpiderIPPool")
 		default:
 			owners, missing = append(owners, kind), append(missing, kind.GroupKind().String())
 		}
 	}
 	if len(missing) == 0 {
-		return found
+		return
 	}
 	value, _ := json.Marshal(owners) // The kinds consist of strings.
-	return append(found, Finding{FindingWorksDifferently, "values", ownersValue, fmt.Sprintf("it lacks %s. Existing pools go on serving, but are neither resized nor deleted, "+
-		"and new objects get none: install Holdfast with --set-json '%s=%s'", strings.Join(missing, ", "), ownersValue, value)})
+	found.addf(FindingWorksDifferently, "values", ownersValue, "it lacks %s. Existing pools go on serving, but are neither resized nor deleted, "+
+		"and new objects get none: install Holdfast with --set-json '%s=%s'", strings.Join(missing, ", "), ownersValue, value)
 }
 
 // reviewSubnetPlans makes the plan that the controller will make for each subnet, and reports its changes.
-func reviewSubnetPlans(c *ClusterSnapshot, workloads []*subnetdemand.Workload, byID map[application.ID]*subnetdemand.Workload) []Finding {
+func reviewSubnetPlans(c *ClusterSnapshot, workloads []*subnetdemand.Workload, byID map[application.ID]*subnetdemand.Workload, found *findings) {
 	state := subnetplan.State{
-		Workloads: workloads, Usage: usageOfAddresses(c), Now: c.ReadAt,
+		Pools: c.Pools, Workloads: workloads, Usage: usageOfAddresses(c), Now: c.ReadAt,
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.Settings.NoIPv4, NoIPv6: c.Settings.NoIPv6,
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, false }, // Spiderpool's subnets select no namespaces.
 		Catalog: subnetdemand.Catalog{MembersOf: subnetdemand.IndexMembers(byID), FindWorkload: func(id application.ID) (*subnetdemand.Workload, bool) {
@@ -149,23 +148,18 @@ func reviewSubnetPlans(c *ClusterSnapshot, workloads []*subnetdemand.Workload, b
 			return byID[id], isListed
 		}},
 	}
-	for i := range c.Pools {
-		state.Pools = append(state.Pools, &c.Pools[i])
-	}
-	var found []Finding
-	for i := range c.Subnets {
-		state.Name, state.Subnet = c.Subnets[i].Name, &c.Subnets[i]
+	for _, s := range c.Subnets {
+		state.Name, state.Subnet = s.Name, s
 		plan := subnetplan.Make(&state)
 		for _, change := range plan.Changes {
-			found = append(found, describeChange(&change)...)
+			reviewChange(&change, found)
 		}
 		for _, problem := range plan.Problems {
 			if problem.Reason == subnetplan.ReasonSubnetTooSmall {
-				found = append(found, Finding{FindingWorksDifferently, problem.Workload.ID().String(), "", problem.Message})
+				found.add(FindingWorksDifferently, problem.Workload.ID().String(), "", problem.Message)
 			}
 		}
 	}
-	return found
 }
 
 // usageOfAddresses returns which addresses are reserved, and which the survey will find in use.
@@ -181,24 +175,25 @@ func usageOfAddresses(c *ClusterSnapshot) subnetplan.Usage {
 	return usage
 }
 
-// describeChange returns the findings about a planned change. There are none if the pool keeps its addresses.
-func describeChange(c *subnetplan.Change) (found []Finding) {
+// reviewChange reports a planned change, unless the pool keeps its addresses.
+func reviewChange(c *subnetplan.Change, found *findings) {
 	switch {
 	case c.Was == nil:
-		return []Finding{{FindingWorksDifferently, c.Workload.ID().String(), "", "it has no pool of its own yet, and gets " + c.Is.Name}}
+		found.add(FindingWorksDifferently, c.Workload.ID().String(), "", "it has no pool of its own yet, and gets "+c.Is.Name)
+		return
 	case c.Is == nil:
-		return []Finding{{FindingWorksDifferently, "SpiderIPPool " + c.Was.Name, "", fmt.Sprintf("no workload asks for it and no pod uses it, so Holdfast deletes it: "+
-			"to keep it, set its label %s to false", application.LabelReclaim)}}
+		found.addf(FindingWorksDifferently, "SpiderIPPool "+c.Was.Name, "", "no workload asks for it and no pod uses it, so Holdfast deletes it: "+
+			"to keep it, set its label %s to false", application.LabelReclaim)
+		return
 	}
 	object, list := "SpiderIPPool "+c.Was.Name, func(addrs subnetplan.Set) string {
 		return holder.JoinFirstNames(v2beta1.FormatRanges(addrs.IPSet()), 5)
 	}
 	if len(c.Added) > 0 {
-		found = append(found, Finding{FindingWorksDifferently, object, "spec.ips", fmt.Sprintf("it grows by %d, as of now by %s, to have room for all replicas and a rolling update: "+
-			"extend firewall rules, or fix its size by the annotation %s of the pod template", c.Added.Count(), list(c.Added), application.SizeAnnotation)})
+		found.addf(FindingWorksDifferently, object, "spec.ips", "it grows by %d, as of now by %s, to have room for all replicas and a rolling update: "+
+			"extend firewall rules, or fix its size by the annotation %s of the pod template", c.Added.Count(), list(c.Added), application.SizeAnnotation)
 	}
 	if len(c.Removed) > 0 {
-		found = append(found, Finding{FindingWorksDifferently, object, "spec.ips", fmt.Sprintf("it returns %s to its subnet, because its application's pods do not need them, or cannot use them", list(c.Removed))})
+		found.addf(FindingWorksDifferently, object, "spec.ips", "it returns %s to its subnet, because its application's pods do not need them, or cannot use them", list(c.Removed))
 	}
-	return found
 }

@@ -84,20 +84,15 @@ func poolNamed(t *testing.T, c *takeover.ClusterSnapshot, name string) *v2beta1.
 }
 
 // poolList is a [selection.Pools] without default pools.
-type poolList []v2beta1.SpiderIPPool
+type poolList []*v2beta1.SpiderIPPool
 
 func (l poolList) Default() []*v2beta1.SpiderIPPool { return nil }
 
-func (l poolList) List() (all []*v2beta1.SpiderIPPool) {
-	for i := range l {
-		all = append(all, &l[i])
-	}
-	return all
-}
+func (l poolList) List() []*v2beta1.SpiderIPPool { return slices.Clone(l) }
 
 func (l poolList) Get(name string) (*v2beta1.SpiderIPPool, bool) {
-	if i := slices.IndexFunc(l, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }); i >= 0 {
-		return &l[i], true
+	if i := slices.IndexFunc(l, func(p *v2beta1.SpiderIPPool) bool { return p.Name == name }); i >= 0 {
+		return l[i], true
 	}
 	return nil, false
 }
@@ -148,7 +143,7 @@ func TestTakeoverAdoptsSubnetsAndAutomaticPools(t *testing.T) {
 func selectsAdoptedPools(t *testing.T, c *takeover.ClusterSnapshot) {
 	selected := map[string][]string{}
 	for i := range c.Pods {
-		pod := &c.Pods[i]
+		pod := c.Pods[i]
 		pools := apitest.Must[selection.SelectedPools](t)(selection.Select(selection.Input{
 			Sources: feature.PoolSources(),
 			Pod:     pod, Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: pod.Namespace}}, Node: &corev1.Node{},
@@ -164,7 +159,7 @@ func selectsAdoptedPools(t *testing.T, c *takeover.ClusterSnapshot) {
 func planKeepsAdoptedPools(t *testing.T, c *takeover.ClusterSnapshot) {
 	grown := map[string]int64{}
 	for i := range c.Subnets {
-		plan := planOf(t, c, &c.Subnets[i])
+		plan := planOf(t, c, c.Subnets[i])
 		equal(t, 0, len(plan.Problems))
 		for _, change := range plan.Changes {
 			if change.Was == nil || change.Is == nil || len(change.Removed) > 0 {
@@ -262,7 +257,7 @@ func reviewAgreesWithSchema(t *testing.T, s *spiderpool) {
 		if field != "" {
 			want = append(want, "unsupported: SpiderSubnet "+subnet.Name+" "+field)
 		}
-		equal(t, want, short(takeover.ReviewSwitchToHoldfast(&takeover.ClusterSnapshot{Subnets: []v2beta1.SpiderSubnet{subnet}, Settings: settingsOf(t, "")})))
+		equal(t, want, short(takeover.ReviewSwitchToHoldfast(&takeover.ClusterSnapshot{Subnets: []*v2beta1.SpiderSubnet{&subnet}, Settings: settingsOf(t, "")})))
 		apitest.Eventually(t, func() string { // The API server takes a moment to use a replaced CRD.
 			if _, err := s.store.Kinds().Subnets().Create(t.Context(), &subnet, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); (err == nil) != (field == "") {
 				return fmt.Sprintf("the review refuses the field %q, and the API server says %.300v", field, err)

@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"iter"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -43,6 +42,24 @@ type Finding struct {
 	Field string `json:"field,omitempty"`
 	// Message says what happens, and what to do about it.
 	Message string `json:"message"`
+}
+
+type findings []Finding
+
+func (f *findings) add(result FindingCategory, object, field, message string) {
+	*f = append(*f, Finding{result, object, field, message})
+}
+
+func (f *findings) addf(result FindingCategory, object, field, format string, args ...any) {
+	f.add(result, object, field, fmt.Sprintf(format, args...))
+}
+
+// collect returns the findings of the reviews, in their order.
+func collect(c *ClusterSnapshot, reviews ...func(*ClusterSnapshot, *findings)) (found findings) {
+	for _, review := range reviews {
+		review(c, &found)
+	}
+	return found
 }
 
 // Report is the output of `holdfast takeover`: the consequences of changing the IPAM, and the API reads that
@@ -112,7 +129,7 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 		}
 		last = f.Message
 		row := fmt.Sprintf("%s\t%s\t%s\t", f.Result, replaceControlCharacters(f.Object), replaceControlCharacters(cmp.Or(f.Field, "-")))
-		for line := range wrapMessage(replaceControlCharacters(message)) {
+		for _, line := range wrapMessage(replaceControlCharacters(message)) {
 			fmt.Fprintf(w, "%s%s\n", row, line)
 			row = "\t\t\t"
 		}
@@ -123,21 +140,15 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 	return w.Flush()
 }
 
-// wrapMessage breaks a message into lines for the last column of a table.
-func wrapMessage(message string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		line := ""
-		for _, word := range strings.Fields(message) {
-			if line != "" && len(line)+len(word) >= messageColumnWidth {
-				if !yield(line) {
-					return
-				}
-				line = ""
-			}
-			line = strings.TrimPrefix(line+" "+word, " ")
+func wrapMessage(message string) (lines []string) {
+	line := ""
+	for _, word := range strings.Fields(message) {
+		if line != "" && len(line)+len(word) >= messageColumnWidth {
+			lines, line = append(lines, line), ""
 		}
-		yield(line)
+		line = strings.TrimPrefix(line+" "+word, " ")
 	}
+	return append(lines, line)
 }
 
 // replaceControlCharacters replaces control characters with spaces. In text from the cluster or from a file,

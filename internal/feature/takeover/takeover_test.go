@@ -157,7 +157,7 @@ func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 	for _, p := range s.read(t).Pools {
 		wanted[p.Name] = p.Status.AllocatedIPs
 		p.Status = v2beta1.IPPoolStatus{Conditions: []metav1.Condition{{Type: "Scarce", Status: "True", Reason: "R", LastTransitionTime: metav1.Now()}}}
-		apitest.Must[*v2beta1.SpiderIPPool](t)(s.store.Kinds().IPPools().UpdateStatus(t.Context(), &p, metav1.UpdateOptions{}))
+		apitest.Must[*v2beta1.SpiderIPPool](t)(s.store.Kinds().IPPools().UpdateStatus(t.Context(), p, metav1.UpdateOptions{}))
 	}
 	for _, e := range s.read(t).Endpoints {
 		endpoints := s.store.Kinds().Endpoints(e.Namespace)

@@ -1,15 +1,33 @@
 package takeover
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/charts"
 )
+
+// helmValues is a decoded values file.
+type helmValues map[string]any
+
+func decodeValues(file []byte) (values helmValues, err error) {
+	if err := yaml.Unmarshal(file, &values); err != nil {
+		return nil, fmt.Errorf("read the values: %w", err)
+	}
+	return values, nil
+}
+
+// at returns the value at a dotted path, or nil.
+func (v helmValues) at(path string) any {
+	value, _, _ := unstructured.NestedFieldNoCopy(v, strings.Split(path, ".")...)
+	return value
+}
 
 // helmValueRules describes how Holdfast's chart treats the Helm values of Spiderpool's chart.
 type helmValueRules struct {
@@ -27,7 +45,6 @@ type helmValueSchema struct {
 	AdditionalProperties any
 }
 
-// allowsPath reports whether the schema allows a value at the path.
 func (s helmValueSchema) allowsPath(path []string) bool {
 	if len(path) == 0 {
 		return true
@@ -38,18 +55,16 @@ func (s helmValueSchema) allowsPath(path []string) bool {
 	return s.AdditionalProperties != false
 }
 
-func readHelmValueRules() (*helmValueRules, error) {
-	c := &helmValueRules{}
-	for file, into := range map[string]any{"values.schema.json": &c.schema, "spiderpool-values.yaml": c} {
-		text, err := charts.Holdfast().ReadFile("holdfast/" + file)
-		if err == nil {
-			err = yaml.Unmarshal(text, into)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read %s of the chart: %w", file, err)
-		}
+// readChartFile decodes a YAML or JSON file of Holdfast's chart.
+func readChartFile(name string, into any) error {
+	text, err := charts.Holdfast().ReadFile("holdfast/" + name)
+	if err == nil {
+		err = yaml.Unmarshal(text, into)
 	}
-	return c, nil
+	if err != nil {
+		return fmt.Errorf("read %s of the chart: %w", name, err)
+	}
+	return nil
 }
 
 // reviewValue returns how Holdfast's chart treats a Helm value that was written for Spiderpool's chart. If
@@ -92,18 +107,18 @@ func isEmptyHelmValue(v any) bool {
 // ReviewHelmValues returns the consequences of installing Holdfast's chart with a YAML values file that was
 // written for Spiderpool's chart.
 func ReviewHelmValues(text []byte) ([]Finding, error) {
-	var file map[string]any
-	if err := yaml.Unmarshal(text, &file); err != nil {
-		return nil, fmt.Errorf("read the values: %w", err)
-	}
-	c, err := readHelmValueRules()
+	file, err := decodeValues(text)
 	if err != nil {
+		return nil, err
+	}
+	var rules helmValueRules
+	if err := cmp.Or(readChartFile("values.schema.json", &rules.schema), readChartFile("spiderpool-values.yaml", &rules)); err != nil {
 		return nil, err
 	}
 	var found []Finding
 	kept := 0
 	forEachLeafValue(file, nil, func(path []string, value any) {
-		result, instead := c.reviewValue(path, value)
+		result, instead := rules.reviewValue(path, value)
 		if result == FindingWorksAsBefore {
 			kept++
 			return
