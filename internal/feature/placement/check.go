@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -59,7 +60,7 @@ func (r *reconciler) checkPod(ctx context.Context, key string) error {
 		}
 		message += ". Holdfast leaves it, because " + obstacle
 	}
-	r.events.Set(key, reconcile.Warning(referenceTo(pod), "Misplaced", message+". To do: "+strings.Join(e.Advice, "; ")))
+	r.events.Set(key, reconcile.Warning(*kube.PodReference(pod.Namespace, pod.Name, pod.UID), "Misplaced", message+". To do: "+strings.Join(e.Advice, "; ")))
 	return nil
 }
 
@@ -157,19 +158,13 @@ func (r *reconciler) deletePod(ctx context.Context, pod *corev1.Pod, e *affinity
 	r.log.Info("deleted a pod whose node affinity was outdated", "namespace", pod.Namespace, "pod", pod.Name, "node", pod.Spec.NodeName)
 	message := fmt.Sprintf("pod %s %s. Holdfast deletes it, so that its successor gets the node affinity that is right now", pod.Name, describeProblem(e))
 	owner := bounded.Meta(&pod.ObjectMeta).OwnerReferences[0]
-	for _, object := range []corev1.ObjectReference{
-		referenceTo(pod), {APIVersion: owner.APIVersion, Kind: owner.Kind, Namespace: pod.Namespace, Name: owner.Name, UID: owner.UID},
-	} {
-		r.Caches.Events.Event(&object, corev1.EventTypeWarning, "PodReplaced", message)
-	}
+	ofOwner := &corev1.ObjectReference{APIVersion: owner.APIVersion, Kind: owner.Kind, Namespace: pod.Namespace, Name: owner.Name, UID: owner.UID}
+	r.Caches.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "PodReplaced", message)
+	r.Caches.Events.Event(ofOwner, corev1.EventTypeWarning, "PodReplaced", message)
 	return nil
 }
 
 // describeProblem returns a phrase that follows the name of a blocked pod. A tenant can write the reasons.
 func describeProblem(e *affinity.Explanation) string {
 	return e.Problem() + " (" + bounded.Shorten(strings.Join(slices.Concat(e.Reasons, e.Warnings), "; "), bounded.MessageBytes/4) + ")"
-}
-
-func referenceTo(pod *corev1.Pod) corev1.ObjectReference {
-	return corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}
 }

@@ -24,13 +24,12 @@ func (r *reconciler) findObstacleOfJob(ctx context.Context, pod *corev1.Pod) (st
 	}
 	text, err := r.Kube.REST().Get().AbsPath("/apis/batch/v1").Namespace(pod.Namespace).Resource("jobs").Name(owner.Name).
 		SetHeader("Accept", "application/json").DoRaw(ctx)
-	if err != nil && !apierrors.IsNotFound(err) {
-		return "", fmt.Errorf("read Job %s/%s: %w", pod.Namespace, owner.Name, err)
-	}
 	var j job
 	switch {
-	case err != nil:
+	case apierrors.IsNotFound(err):
 		return isGone, nil
+	case err != nil:
+		return "", fmt.Errorf("read Job %s/%s: %w", pod.Namespace, owner.Name, err)
 	case bounded.Object(text, bounded.ObjectValues, &j) != nil || !j.survivesDeletions():
 		return "its Job might fail by its backoff limit or its podFailurePolicy", nil
 	case j.Metadata.UID != string(owner.UID):

@@ -33,7 +33,7 @@ type round struct {
 	began, asked time.Time
 }
 
-// rounds limits the deletions. Its zero value is ready for use.
+// rounds limits the deletions. A demand without a round has one with the number 0.
 type rounds struct {
 	latest map[demand]*round
 	swept  time.Time
@@ -42,7 +42,14 @@ type rounds struct {
 // admit returns how long the deletion of a pod has to wait, or that its demand has no round left. A new round
 // includes the pods that were created up to newestPod.
 func (r *rounds) admit(d demand, created, newestPod, now time.Time) (wait time.Duration, isOver bool) {
-	last := r.find(d, now)
+	if now.Sub(r.swept) > time.Minute {
+		r.swept = now
+		maps.DeleteFunc(r.latest, func(_ demand, last *round) bool { return now.Sub(last.asked) > roundsLifetime })
+	}
+	if r.latest[d] == nil {
+		r.latest[d] = &round{}
+	}
+	last := r.latest[d]
 	last.asked = now
 	switch wait = last.began.Add(last.pause).Sub(now); {
 	case last.number > 0 && !created.After(last.newestPod):
@@ -55,19 +62,4 @@ func (r *rounds) admit(d demand, created, newestPod, now time.Time) (wait time.D
 	last.number, last.began, last.pause = last.number+1, now, max(firstPause, last.pause*pauseFactor)
 	last.newestPod = slices.MaxFunc([]time.Time{created, newestPod}, time.Time.Compare)
 	return 0, false
-}
-
-// find returns the latest round of a demand, which has the number 0 if there was none.
-func (r *rounds) find(d demand, now time.Time) *round {
-	if now.Sub(r.swept) > time.Minute {
-		r.swept = now
-		maps.DeleteFunc(r.latest, func(_ demand, last *round) bool { return now.Sub(last.asked) > roundsLifetime })
-	}
-	if r.latest == nil {
-		r.latest = map[demand]*round{}
-	}
-	if r.latest[d] == nil {
-		r.latest[d] = &round{}
-	}
-	return r.latest[d]
 }

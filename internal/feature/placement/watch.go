@@ -82,8 +82,6 @@ func (p *pendingPod) DeepCopyObject() runtime.Object {
 	return &c
 }
 
-func (p *pendingPod) key() string { return p.Namespace + "/" + p.Name }
-
 func (r *reconciler) decodePod(stored *corev1.Pod) *pendingPod {
 	p := &pendingPod{isPlaced: r.isPlaced(stored)}
 	if p.ObjectMeta = bounded.Meta(&stored.ObjectMeta); p.isPlaced {
@@ -110,7 +108,7 @@ func ownerKeyOf(pod *corev1.Pod) string {
 func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	r := &reconciler{
 		Config: c, Kube: t.Cluster.Kube(), Caches: t.Caches, log: t.Log,
-		queue: reconcile.NewQueue[string](ctx, "placement"), events: reconcile.NewLastingEvents(t.Events),
+		queue: reconcile.NewQueue[string](ctx, "placement"), events: reconcile.NewLastingEvents(t.Events), rounds: rounds{latest: map[demand]*round{}},
 	}
 	limited := make(chan struct{}, 1)
 	check := func(ctx context.Context, key string) (bool, error) { return false, r.checkPod(ctx, key) }
@@ -141,13 +139,10 @@ func (r *reconciler) addEventHandlers(limited chan<- struct{}) error {
 			return
 		}
 		if forecast.LimitsNodes(is) {
-			select {
-			case limited <- struct{}{}:
-			default:
-			}
+			clock.Wake(limited)
 		}
-		if !application.IsAutomatic(is) { // A tenant can resize those at will.
-			r.enqueueAll()
+		if pods := r.pods.Load(); pods != nil && !application.IsAutomatic(is) { // A tenant can resize those at will.
+			r.enqueuePlaced(pods.All()...)
 		}
 	}
 	nodeChanged := func(was, is *corev1.Node) {
@@ -187,19 +182,9 @@ func (r *reconciler) enqueue(keys ...string) {
 func (r *reconciler) enqueuePlaced(pods ...*pendingPod) {
 	for _, p := range pods {
 		if p.isPlaced {
-			r.enqueue(p.key())
+			r.enqueue(p.Namespace + "/" + p.Name)
 		}
 	}
-}
-
-func (r *reconciler) enqueueAll() {
-	if pods := r.pods.Load(); pods != nil {
-		r.enqueuePlaced(pods.All()...)
-	}
-}
-
-func (r *reconciler) somePoolLimitsNodes() bool {
-	return slices.ContainsFunc(r.Caches.Pools.All(), forecast.LimitsNodes)
 }
 
 // watchPodsWhileNeeded watches Pending pods, until no pod can be misplaced or ctx ends.
@@ -222,12 +207,11 @@ func (r *reconciler) watchPodsWhileNeeded(ctx context.Context) error {
 	defer stop()
 	watches.Go(func() { pods.RunWithContext(ctx) })
 	isNeeded := func() bool {
-		return r.somePoolLimitsNodes() || slices.ContainsFunc(pods.All(), func(p *pendingPod) bool { return p.isPlaced && !p.isBound })
+		somePoolLimitsNodes := slices.ContainsFunc(r.Caches.Pools.All(), forecast.LimitsNodes)
+		return somePoolLimitsNodes || slices.ContainsFunc(pods.All(), func(p *pendingPod) bool { return p.isPlaced && !p.isBound })
 	}
-	if !watch.WaitForCacheSync(ctx, pods) || !isNeeded() {
-		return nil
-	}
-	for clock.Sleep(ctx, idleCheckInterval, nil) && isNeeded() {
+	for isRunning := watch.WaitForCacheSync(ctx, pods); isRunning && isNeeded(); {
+		isRunning = clock.Sleep(ctx, idleCheckInterval, nil)
 	}
 	return nil
 }

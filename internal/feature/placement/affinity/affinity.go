@@ -15,7 +15,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -24,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
@@ -69,10 +69,6 @@ func Applies(pod *corev1.Pod) bool {
 	ofDaemonSet := slices.ContainsFunc(pod.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "DaemonSet" })
 	hasNode := pod.Spec.NodeName != "" || ofDaemonSet
 	return namesSomething && !hasNode && !pod.Spec.HostNetwork && pod.Annotations[ModeAnnotation] != modeNone
-}
-
-func namesPools(pod *corev1.Pod) bool {
-	return pod.Annotations[selection.PoolAnnotation] != "" || pod.Annotations[selection.PoolListAnnotation] != ""
 }
 
 // NetworkNames returns the namespace/name of each Multus network of a pod.
@@ -126,12 +122,19 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 	var all []*podInterface
 	candidates := 0
 	for _, ifname := range interfaceNames(pod) {
-		i := in.newInterface(pod, ifname)
+		i := &podInterface{expired: in.Expired}
+		if i.hasExpired() {
+			i.input = in.Gather(pod, nil, &forecast.Attachment{Name: ifname})
+		} else { // The pools are selected as the agent would, but for any node. It reports any error in an event on the pod.
+			foreseen := in.Foresee(pod, ifname, nil)
+			i.input, i.network, i.selected = foreseen.Input, foreseen.Network, foreseen.Selected
+		}
 		if all = append(all, i); !i.network.HasOtherIPAM() {
 			candidates++
 		}
 	}
-	annotated, isOnlyUserOfPools := pod.InterfacesWithAnnotatedPools(), namesPools(pod.Object) && candidates == 1
+	namesPools := pod.Object.Annotations[selection.PoolAnnotation] != "" || pod.Object.Annotations[selection.PoolListAnnotation] != ""
+	annotated, isOnlyUserOfPools := pod.InterfacesWithAnnotatedPools(), namesPools && candidates == 1
 	for _, i := range all {
 		hasStaticAddress := slices.ContainsFunc(i.selected.Chosen, func(s selection.StaticAddress) bool { return s.Binding })
 		i.isAnnotated = isOnlyUserOfPools || hasStaticAddress || slices.Contains(annotated, i.input.Interface)
@@ -145,15 +148,6 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 		// the pod's annotations or its endpoint show that it is meant to use pools.
 		return !i.isAnnotated && len(i.kept) == 0
 	})
-}
-
-// newInterface selects the pools of an interface as the agent would, but for any node.
-func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
-	if isClosed(in.Expired) {
-		return &podInterface{input: in.Gather(pod, nil, &forecast.Attachment{Name: ifname}), expired: in.Expired}
-	}
-	i := in.Foresee(pod, ifname, nil) // The agent reports its error in an event on the pod.
-	return &podInterface{input: i.Input, network: i.Network, selected: i.Selected, expired: in.Expired}
 }
 
 // nodesOfPools returns the nodes on which the interface can get an address from one of the pools. The pools
@@ -186,12 +180,27 @@ func (i *podInterface) servingNodes(in *Inputs) nodeSet {
 		if !i.selected.AsksFor(version) {
 			continue
 		}
-		kept := i.keptFor(version)
-		if serving := i.withNodesOfKept(in, i.nodesOfPools(i.selected.Of(version)), kept); len(serving) > 0 || !i.selected.IsUnserved(version) {
+		serving := i.nodesOfPools(i.selected.Of(version))
+		for _, k := range i.keptFor(version) { // The agent serves a kept address even where no named pool works.
+			keptNodes, _ := i.nodesOfKeptAddress(k)
+			serving = serving.union(keptNodes)
+			// The agent checks a kept address's own pool only after a move, so a pod with a local volume can stay on a node
+			// that the pool has lost. Only such a node is named, because Karpenter ignores a pod that requires a name.
+			if previous := in.Nodes[k.previousNode]; previous != nil && !serving.has(previous) && in.wasUsedOnPreviousNode(k) {
+				serving = serving.union(nodesNamed(previous.Name))
+			}
+		}
+		if len(serving) > 0 || !i.selected.IsUnserved(version) {
 			nodes = nodes.intersect(serving)
 		}
 	}
 	return nodes
+}
+
+// wasUsedOnPreviousNode reports whether a kept address may have reached the node of its endpoint. The endpoint also
+// names a node on which a pod got only its other addresses.
+func (in *Inputs) wasUsedOnPreviousNode(k keptAddress) bool {
+	return in.LesseeOf == nil || cmp.Or(in.LesseeOf(k.Addr), k.previousNode) == k.previousNode
 }
 
 // keptFor returns the kept addresses with which the interface needs no new one of an IP version. If its only address
@@ -207,26 +216,6 @@ func (i *podInterface) keptFor(version int64) []keptAddress {
 func (i *podInterface) lacksPool() bool {
 	hasNothing := len(i.poolsByVersion())+len(i.kept) == 0
 	return hasNothing || slices.ContainsFunc(i.selected.Unserved, func(u selection.UnservedVersion) bool { return len(i.keptFor(u.Version)) == 0 })
-}
-
-// withNodesOfKept adds the nodes on which the agent would serve one of the kept addresses, even if no named pool works there.
-func (i *podInterface) withNodesOfKept(in *Inputs, nodes nodeSet, kept []keptAddress) nodeSet {
-	for _, k := range kept {
-		keptNodes, _ := i.nodesOfKeptAddress(k)
-		nodes = nodes.union(keptNodes)
-		// The agent checks a kept address's own pool only after a move, so a pod with a local volume can stay on a node
-		// that the pool has lost. Only such a node is named, because Karpenter ignores a pod that requires a name.
-		if previous := in.Nodes[k.previousNode]; previous != nil && !nodes.has(previous) && in.wasUsedOnPreviousNode(k) {
-			nodes = nodes.union(nodesNamed(previous.Name))
-		}
-	}
-	return nodes
-}
-
-// wasUsedOnPreviousNode reports whether a kept address may have reached the node of its endpoint. The endpoint also
-// names a node on which a pod got only its other addresses.
-func (in *Inputs) wasUsedOnPreviousNode(k keptAddress) bool {
-	return in.LesseeOf == nil || cmp.Or(in.LesseeOf(k.Addr), k.previousNode) == k.previousNode
 }
 
 // Plan is the node affinity that a pod needs for its addresses. [Inputs.Plan] computes it.
@@ -260,7 +249,11 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		return p
 	}
 	interfaces := in.holdfastInterfaces(decoded)
-	p.isIncomplete = in.lacksNetwork()
+	for name, network := range in.Networks {
+		if network.Missing && name != in.Settings.ClusterNetwork { // The cluster's network may be a file.
+			p.isIncomplete = true
+		}
+	}
 	// Kept addresses come first, so that their requirement prevails over a contradicting one.
 	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
 		for _, i := range interfaces {
@@ -279,16 +272,6 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		p.preferFreeAddresses(i)
 	}
 	return p
-}
-
-// lacksNetwork reports whether a network that the pod names does not exist. The cluster's network may be a file.
-func (in *Inputs) lacksNetwork() bool {
-	for name, network := range in.Networks {
-		if network.Missing && name != in.Settings.ClusterNetwork {
-			return true
-		}
-	}
-	return false
 }
 
 // forEachKeptAddress calls use with the nodes of each kept address that still works on some node.
@@ -360,12 +343,4 @@ func describePools(pools []*v2beta1.SpiderIPPool) string {
 	return "pools " + abbreviateNames(names)
 }
 
-// abbreviateNames joins the first few names, and appends the count of the others.
-func abbreviateNames(names []string) string {
-	const shown = 5
-	text := strings.Join(names[:min(len(names), shown)], ", ")
-	if more := len(names) - shown; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
-}
+func abbreviateNames(names []string) string { return holder.JoinFirstNames(names, 5) }

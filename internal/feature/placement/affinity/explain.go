@@ -173,7 +173,6 @@ func UnknownNodeWarnings(pools []*v2beta1.SpiderIPPool, nodes []*corev1.Node) (w
 	return sortedUnique(warnings)
 }
 
-// adviseBlockedPod returns the ways to get a blocked pod onto a node.
 func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []string) {
 	recreate, then := adviseRecreating(pod), ""
 	if pod.UID != "" {
@@ -189,8 +188,12 @@ func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []st
 			cmp.Or(abbreviateNames(e.AllowedIfRecreated), "other nodes"), recreate)}
 	case plan.isIncomplete:
 		return []string{"create or correct the networks and pools that the pod names"}
-	case len(e.tiedBy) > 0:
-		return e.adviseTiedPod(pod)
+	case len(e.tiedBy) > 0: // That is the fate of a local volume that is provisioned before the pod's pool exists.
+		return []string{
+			"extend spec.nodeName or spec.nodeAffinity of the pool to a node of the volume (" + cmp.Or(abbreviateNames(e.Excluded), "none is left") + "), if its addresses work there",
+			fmt.Sprintf("or give up the volume with its data: kubectl delete pvc %s -n %s --wait=false; then %s; then create the PersistentVolumeClaim again, unless a StatefulSet does",
+				strings.Join(e.tiedBy, " "), pod.Namespace, recreate),
+		}
 	case len(e.Allowed) == 0:
 		advice = append(advice, "add or label a node that suits both its pools and the pod's own nodeSelector and node affinity")
 	case len(e.Cordoned) > 0:
@@ -209,16 +212,6 @@ func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []st
 		advice = append(advice, "or accept another address: remove the annotation "+ModeAnnotation+" from the pod's template, and recreate the pod")
 	}
 	return advice
-}
-
-// adviseTiedPod returns the ways to start a pod whose volumes are on other nodes than its addresses. That is the fate of
-// a local volume that is provisioned before the pod's pool exists.
-func (e *Explanation) adviseTiedPod(pod *corev1.Pod) []string {
-	return []string{
-		"extend spec.nodeName or spec.nodeAffinity of the pool to a node of the volume (" + cmp.Or(abbreviateNames(e.Excluded), "none is left") + "), if its addresses work there",
-		fmt.Sprintf("or give up the volume with its data: kubectl delete pvc %s -n %s --wait=false; then %s; then create the PersistentVolumeClaim again, unless a StatefulSet does",
-			strings.Join(e.tiedBy, " "), pod.Namespace, adviseRecreating(pod)),
-	}
 }
 
 // Problem returns what is wrong with a blocked pod, as a phrase that follows the pod's name.
@@ -244,9 +237,7 @@ func (e *Explanation) Lines() []string {
 		}
 	}
 	add("", e.Reasons...)
-	if add("allowed nodes: ", abbreviateNames(e.Allowed)); len(e.Allowed) == 0 {
-		add("allowed nodes: ", "none")
-	}
+	add("allowed nodes: ", cmp.Or(abbreviateNames(e.Allowed), "none"))
 	add("cordoned: ", abbreviateNames(e.Cordoned))
 	add("excluded nodes: ", abbreviateNames(e.Excluded))
 	add("scheduler: ", e.Scheduler)

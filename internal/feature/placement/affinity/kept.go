@@ -2,8 +2,13 @@ package affinity
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
@@ -74,7 +79,6 @@ func (i *podInterface) asHeir() *selection.Heir {
 	return i.heir
 }
 
-// rateKeptAddress says how well a kept address fits the interface.
 func (i *podInterface) rateKeptAddress(k keptAddress) lease.Match {
 	if i.network.HasOtherIPAM() {
 		return lease.NoMatch
@@ -108,4 +112,54 @@ func (i *podInterface) nodesOfKeptAddress(k keptAddress) (nodes nodeSet, poolNam
 		return nil, pool.Name // The pool is for another network.
 	}
 	return nodesOfPool(pool, k.Addr), pool.Name
+}
+
+// DecodePod decodes a pod as its agent will. A restored pod counts as adopted by its StatefulSet.
+func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *selection.Pod {
+	adopted := *pod
+	identity.AnticipateAdoption(&adopted)
+	return selection.DecodePod(&adopted, rules)
+}
+
+// keepAddressesBeforeBackup counts the addresses in a restored pod's network status as kept, because Velero creates
+// the pod before its endpoint. A tenant can write that annotation, so only the interface's own pools count.
+func (i *podInterface) keepAddressesBeforeBackup() {
+	if !identity.IsRestored(i.input.Pod) {
+		return
+	}
+	pools := slices.Concat(i.selected.IPv4, i.selected.IPv6)
+	for _, was := range cluster.ReportedAddresses(i.input.Pod) {
+		if was.Interface != i.input.Interface || i.hasExpired() {
+			continue
+		}
+		found := slices.IndexFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(was.Addr) })
+		if found >= 0 && !i.keepsAddressOfVersion(was.Addr.Is6()) {
+			i.kept = append(i.kept, keptAddress{KeptAddress: selection.KeptAddress{Addr: was.Addr, Interface: was.Interface, Pool: pools[found].Name}})
+		}
+	}
+}
+
+// dropReplacedAddresses drops the kept addresses that are to be replaced, and selects the pools of their replacements.
+// The pod then goes where its new address works.
+func (i *podInterface) dropReplacedAddresses() {
+	if len(i.kept) == 0 {
+		return
+	}
+	var kept, replaced []netip.Addr
+	for _, k := range i.kept {
+		kept = append(kept, k.Addr)
+	}
+	input := i.input
+	for _, replace := range feature.Replacers() {
+		replaced = append(replaced, replace(&input, kept)...)
+	}
+	if len(replaced) == 0 {
+		return
+	}
+	// If no pool can replace the address, the agent falls back to it.
+	selected, err := selection.SelectByVersion(input)
+	if err == nil && !slices.ContainsFunc(replaced, func(addr netip.Addr) bool { return selected.IsUnserved(selection.IPVersionOf(addr)) }) {
+		i.selected = selected
+		i.kept = slices.DeleteFunc(slices.Clone(i.kept), func(k keptAddress) bool { return slices.Contains(replaced, k.Addr) })
+	}
 }

@@ -115,7 +115,6 @@ func nodesWithPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) nodeSet {
 	}
 }
 
-// union returns the nodes that are in either set.
 func (s nodeSet) union(other nodeSet) nodeSet {
 	if other.isTooLarge() && !s.isAllNodes() {
 		return other
@@ -150,7 +149,6 @@ func (s nodeSet) intersect(other nodeSet) (result nodeSet) {
 	return result
 }
 
-// has reports whether the set selects a node.
 func (s nodeSet) has(node *corev1.Node) bool {
 	matches, _ := nodeaffinity.NewLazyErrorNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: s.toSelectorTerms()}).Match(node) // All terms are valid.
 	return matches || s.isAllNodes()
@@ -250,7 +248,6 @@ func isSameRequirement(x, y requirement) bool {
 	return x.Key == y.Key && x.Operator == y.Operator && slices.Equal(x.Values, y.Values)
 }
 
-// listValuesOfSameLabel reports whether both requirements have the operator In and the same key.
 func listValuesOfSameLabel(x, y requirement) bool {
 	return x.Key == y.Key && x.Operator == corev1.NodeSelectorOpIn && y.Operator == corev1.NodeSelectorOpIn
 }
@@ -265,7 +262,6 @@ func sortedUnique(values []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(values)))
 }
 
-// toSelectorTerm returns the term in the form of the Kubernetes API.
 func (t term) toSelectorTerm() corev1.NodeSelectorTerm {
 	converted := corev1.NodeSelectorTerm{MatchExpressions: t.labels}
 	if t.node != "" {
