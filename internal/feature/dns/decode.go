@@ -38,15 +38,6 @@ func decodeService(stored *corev1.Service) *annotatedService {
 	return s
 }
 
-// decodeSource returns the identity and the ports of a source, or the problem that keeps it from being one. stored
-// is nil if the Service does not exist.
-func decodeSource(name string, stored *corev1.Service) (*corev1.Service, []problem) {
-	if obstacles := checkSource(name, stored); len(obstacles) > 0 {
-		return nil, obstacles
-	}
-	return &corev1.Service{ObjectMeta: bounded.Meta(&stored.ObjectMeta), Spec: corev1.ServiceSpec{Ports: stored.Spec.Ports}}, nil
-}
-
 // slimServiceMetadata keeps the identity of a Service, and whether it asks for slices.
 func slimServiceMetadata(service *metav1.PartialObjectMetadata) {
 	asks := asksForSlices(service)

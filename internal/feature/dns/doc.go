@@ -9,8 +9,7 @@
 //	source.go   reads and watches a source, once for all its Services
 //	members.go  lists the source's pods
 //	records.go  matches them with their SpiderEndpoints and IPBlocks
-//	ports.go    computes the ports of a slice
-//	slices.go   computes the slices of a Service
+//	slices.go   computes the slices of a Service, with their ports
 //	dns.go      starts the watches and the workers
 //	tracked.go  has the state between two reconciles
 //	changes.go  watches the API server, and queues the Services that a change affects

@@ -6,9 +6,6 @@ import (
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/tools/record"
-
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 )
 
@@ -24,30 +21,14 @@ const (
 
 // problem is the content of a warning on a Service.
 type problem struct {
-	eventType, reason, message string
+	reason, message string
 	// delay is how long the problem has to last before it is reported.
 	delay time.Duration
 }
 
 // invalidRequest returns the problem for a mistake in a Service's manifest.
 func invalidRequest(format string, args ...any) problem {
-	return problem{corev1.EventTypeWarning, "InvalidEndpointsRequest", fmt.Sprintf(format, args...), 0}
-}
-
-// refusedWrite returns the problem for a slice that the API server has refused.
-func refusedWrite(err error) problem {
-	message := fmt.Sprintf("the EndpointSlices are out of date until the API server accepts them: %.700s", err)
-	return problem{corev1.EventTypeWarning, "EndpointsNotWritten", message, briefDelay}
-}
-
-// leftoverSlices returns the problem of a Service that still has the endpoints from the time when it had a selector.
-func leftoverSlices(service *corev1.Service) problem {
-	message := "this Service also has EndpointSlices of Kubernetes, from a former selector or an Endpoints object, " +
-		"and their addresses are published too: delete the Service, and create it again without a selector"
-	if service.Spec.ClusterIP != corev1.ClusterIPNone {
-		message += ". Set spec.clusterIP to keep its address"
-	}
-	return problem{corev1.EventTypeWarning, "ForeignEndpoints", message, briefDelay}
+	return problem{"InvalidEndpointsRequest", fmt.Sprintf(format, args...), 0}
 }
 
 // findUnpublishedPods returns a problem if pods of the source have no address for the Service. The problem explains
@@ -65,7 +46,7 @@ func (p publication) findUnpublishedPods(members []member, onlyKeptAreRecorded b
 		return nil
 	}
 	message := fmt.Sprintf("pod %s of Service %s is not published: %s", unpublished[0].podName(), p.source, p.explainMissingAddress(unpublished[0], onlyKeptAreRecorded))
-	return []problem{{corev1.EventTypeWarning, "PodsNotPublished", message, delay}}
+	return []problem{{"PodsNotPublished", message, delay}}
 }
 
 // explainMissingAddress says why a pod has no address for the Service, and what the user can do.
@@ -115,10 +96,4 @@ func (s *eventSchedule) update(problems []problem, now time.Time) (due []problem
 		}
 	}
 	return due, next
-}
-
-// recordEvent records a problem as an event of the Service.
-func recordEvent(events record.EventRecorder, service *corev1.Service, p problem) {
-	object := &corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: service.Namespace, Name: service.Name, UID: service.UID}
-	events.Event(object, p.eventType, p.reason, p.message)
 }

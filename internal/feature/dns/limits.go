@@ -11,13 +11,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
-// exceededLimit returns the problem of a Service that gets no slices because of a limit.
 func exceededLimit(what string, limit int, remedy string) []problem {
 	message := fmt.Sprintf("this Service is not published, because the limit for %s is %d: %s", what, limit, remedy)
-	return []problem{{corev1.EventTypeWarning, "EndpointsLimitExceeded", message, 0}}
+	return []problem{{"EndpointsLimitExceeded", message, 0}}
 }
 
-// checkSize returns the problem of an annotated Service that is too large.
 func checkSize(service *corev1.Service) []problem {
 	for _, key := range []string{sourceAnnotation, interfaceAnnotation, poolAnnotation} {
 		if len(service.Annotations[key]) > bounded.ServiceAnnotationBytes {

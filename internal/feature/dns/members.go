@@ -74,9 +74,7 @@ func keepOnePodPerRecord(members []member) (kept []member) {
 	for _, m := range members {
 		if m.record == nil {
 			kept = append(kept, m)
-			continue
-		}
-		if i, found := position[m.record.Name]; !found {
+		} else if i, found := position[m.record.Name]; !found {
 			position[m.record.Name] = len(kept)
 			kept = append(kept, m)
 		} else if m.rank() > kept[i].rank() {
@@ -86,7 +84,6 @@ func keepOnePodPerRecord(members []member) (kept []member) {
 	return kept
 }
 
-// interfaceAddress is an address in a SpiderEndpoint, with its interface and pool.
 type interfaceAddress struct {
 	ifname, pool string
 	addr         netip.Addr

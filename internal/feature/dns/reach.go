@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// podInterface names an interface of one pod of a source.
 type podInterface struct {
 	pod    corev1.ObjectReference
 	ifname string
@@ -55,7 +54,7 @@ func (r *reconciler) findUnreachableInterface(ctx context.Context, sample podInt
 	if isCutOffFromNode(config) {
 		message := fmt.Sprintf("the ClusterIP fails for clients on a published pod's own node, because network %s has macvlan or ipvlan without the coordinator: "+
 			"add the plugin coordinator to the network and recreate the pods, or use a Service with spec.clusterIP None", network)
-		problems = []problem{{corev1.EventTypeWarning, "ClusterIPUnreachable", message, briefDelay}}
+		problems = []problem{{"ClusterIPUnreachable", message, briefDelay}}
 	}
 	r.recentInterfaces.Add(sample, problems, recentPodLifetime)
 	return problems, nil

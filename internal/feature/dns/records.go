@@ -15,9 +15,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// machinesByPod maps the UID of a pod to the name of its virtual machine, or to "" for any other pod.
-type machinesByPod map[types.UID]string
-
 // attachRecords sets the SpiderEndpoint of each member that has one.
 //
 // A pod's own SpiderEndpoint counts only if it has the pod's UID. The SpiderEndpoint of a virtual machine counts for
@@ -74,7 +71,7 @@ func (r *reconciler) attachAddresses(s *source, members []member) {
 // identifyMachines updates s.machines. It reads each pod without a SpiderEndpoint of its own, once in the pod's life.
 func (r *reconciler) identifyMachines(ctx context.Context, s *source, members []member) error {
 	if s.machines == nil {
-		s.machines = machinesByPod{}
+		s.machines = map[types.UID]string{}
 	}
 	present := map[types.UID]bool{}
 	for _, m := range members {

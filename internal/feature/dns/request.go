@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
 // A Service asks for slices by sourceAnnotation and one of the other two annotations.
@@ -46,12 +48,8 @@ func asksForSlices(service metav1.Object) bool {
 			return true
 		}
 	}
-	return hasRequestInLabels(service)
-}
-
-func hasRequestInLabels(service metav1.Object) bool {
-	_, found := service.GetLabels()[sourceAnnotation]
-	return found
+	_, isInLabels := service.GetLabels()[sourceAnnotation]
+	return isInLabels
 }
 
 // sourceNameOf returns the name of the source that a Service's annotation gives, valid or not.
@@ -68,7 +66,7 @@ func findMisplacedKeys(service *corev1.Service) (problems []problem) {
 			break
 		}
 	}
-	if hasRequestInLabels(service) {
+	if _, isInLabels := service.Labels[sourceAnnotation]; isInLabels {
 		problems = append(problems, invalidRequest("label %s has no effect: move it to metadata.annotations", sourceAnnotation))
 	}
 	return problems
@@ -106,9 +104,9 @@ func parseRequest(service *corev1.Service) (request, []problem) {
 	return request{}, []problem{p}
 }
 
-// checkSource returns the problem that keeps a Service from being a source. source is nil if the Service does not
-// exist.
-func checkSource(name string, source *corev1.Service) []problem {
+// decodeSource returns the identity and the ports of a source, or the problem that keeps it from being one. source
+// is nil if the Service does not exist.
+func decodeSource(name string, source *corev1.Service) (*corev1.Service, []problem) {
 	var p problem
 	switch {
 	case source == nil:
@@ -117,12 +115,15 @@ func checkSource(name string, source *corev1.Service) []problem {
 	case source.Spec.Type == corev1.ServiceTypeExternalName:
 		p = invalidRequest("Service %s is of type ExternalName, and has no pods: name a Service with a selector in annotation %s", name, sourceAnnotation)
 	case len(source.Spec.Selector) > 0:
-		return checkPortCount(source)
+		if obstacles := checkPortCount(source); len(obstacles) > 0 {
+			return nil, obstacles
+		}
+		return &corev1.Service{ObjectMeta: bounded.Meta(&source.ObjectMeta), Spec: corev1.ServiceSpec{Ports: source.Spec.Ports}}, nil
 	case sourceNameOf(source) != "":
 		p = invalidRequest("Service %s takes its own endpoints from Service %.80q: name a Service with a selector in annotation %s",
 			name, sourceNameOf(source), sourceAnnotation)
 	default:
 		p = invalidRequest("Service %s has no selector: give it one, or name another Service in annotation %s", name, sourceAnnotation)
 	}
-	return []problem{p}
+	return nil, []problem{p}
 }

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
@@ -29,7 +30,8 @@ type source struct {
 	obstacles   []problem
 	slices      watch.Informer[*discoveryv1.EndpointSlice]
 	cancelWatch context.CancelFunc
-	machines    machinesByPod
+	// machines maps the UID of a pod to the name of its virtual machine, or to "" for any other pod.
+	machines map[types.UID]string
 }
 
 // useSource makes a Service a user of the named source, or of none if the name is empty. A source ends with its last user.
@@ -71,7 +73,8 @@ func (r *reconciler) readSource(ctx context.Context, s *source) (*corev1.Service
 	return s.service, keepOnePodPerRecord(members), nil, err
 }
 
-// fetchSource reads a source, and starts or stops the watch of its slices.
+// fetchSource reads a source, and starts or stops the watch of the slices that Kubernetes writes for it. The watch
+// outlives ctx, and runs until stopWatch is called.
 func (r *reconciler) fetchSource(ctx context.Context, s *source) error {
 	stored, err := r.fetchService(ctx, s.namespace, s.name)
 	if err != nil {
@@ -79,15 +82,11 @@ func (r *reconciler) fetchSource(ctx context.Context, s *source) error {
 	}
 	if s.service, s.obstacles = decodeSource(s.name, stored); len(s.obstacles) > 0 {
 		s.stopWatch()
-	} else if s.cancelWatch == nil {
-		return r.startWatch(ctx, s)
+		return nil
 	}
-	return nil
-}
-
-// startWatch starts the watch of the slices that Kubernetes writes for a source. The watch outlives ctx, and runs
-// until stopWatch is called.
-func (r *reconciler) startWatch(ctx context.Context, s *source) error {
+	if s.cancelWatch != nil {
+		return nil
+	}
 	informer := watch.New(r.Kube.EndpointSlices(s.namespace), &discoveryv1.EndpointSlice{}, watch.Options[*discoveryv1.EndpointSlice]{
 		Narrow: func(o *metav1.ListOptions) { o.LabelSelector = selectSlices(s.name, selectorManagerName) }, Slim: slimSourceSlice,
 	})

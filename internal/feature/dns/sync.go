@@ -28,7 +28,9 @@ const (
 // because an address in an outdated slice may pass to another pod.
 func (r *reconciler) syncService(ctx context.Context, key string) error {
 	namespace, name, _ := strings.Cut(key, "/")
-	t := r.track(namespace, name)
+	r.mu.Lock()
+	t := r.trackLocked(namespace, name)
+	r.mu.Unlock()
 	var err error
 	var wanted map[string]*discoveryv1.EndpointSlice // After a panic, the Service loses its slices too.
 	var problems []problem
@@ -44,13 +46,15 @@ func (r *reconciler) syncService(ctx context.Context, key string) error {
 		return err
 	}
 	if isRefusal(err) {
-		problems = append(problems, refusedWrite(err))
+		message := fmt.Sprintf("the EndpointSlices are out of date until the API server accepts them: %.700s", err)
+		problems = append(problems, problem{"EndpointsNotWritten", message, briefDelay})
 	}
 	foreign, unlisted := r.findForeignSlices(ctx, t)
 	unreachable, unread := r.findUnreachableInterface(ctx, t.sample)
 	due, next := t.events.update(slices.Concat(t.service.warnings, problems, foreign, unreachable), time.Now())
 	for _, p := range due {
-		recordEvent(r.Caches.Events, t.service.Service, p)
+		service := &corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: namespace, Name: name, UID: t.service.UID}
+		r.Caches.Events.Event(service, corev1.EventTypeWarning, p.reason, p.message)
 	}
 	if next > 0 {
 		r.queue.AddAfter(key, next)
@@ -58,7 +62,6 @@ func (r *reconciler) syncService(ctx context.Context, key string) error {
 	return errors.Join(err, unlisted, unread)
 }
 
-// fetchAnnotatedService reads a Service into its state.
 func (r *reconciler) fetchAnnotatedService(ctx context.Context, t *trackedService) error {
 	stored, err := r.fetchService(ctx, t.namespace, t.name)
 	if err != nil {
@@ -126,7 +129,12 @@ func (r *reconciler) findForeignSlices(ctx context.Context, t *trackedService) (
 			return fmt.Errorf("list the EndpointSlices of Service %s: %w", t.key(), err)
 		}
 		if len(list.Items) > 0 {
-			problems = []problem{leftoverSlices(t.service.Service)}
+			message := "this Service also has EndpointSlices of Kubernetes, from a former selector or an Endpoints object, " +
+				"and their addresses are published too: delete the Service, and create it again without a selector"
+			if t.service.Spec.ClusterIP != corev1.ClusterIPNone {
+				message += ". Set spec.clusterIP to keep its address"
+			}
+			problems = []problem{{"ForeignEndpoints", message, briefDelay}}
 			t.foreignSlices.outdate()
 		}
 		return nil

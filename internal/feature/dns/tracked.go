@@ -1,8 +1,6 @@
 package dns
 
-import (
-	"sync/atomic"
-)
+import "sync/atomic"
 
 // trackedNamespace is the state of a namespace with a tracked Service. The reconciler's mutex guards it.
 type trackedNamespace struct {
@@ -49,13 +47,7 @@ func (f *freshness) refresh(fetch func() error) error {
 	return err
 }
 
-// track returns the state of a Service, which it creates if needed.
-func (r *reconciler) track(namespace, name string) *trackedService {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.trackLocked(namespace, name)
-}
-
+// trackLocked returns the state of a Service, which it creates if needed.
 func (r *reconciler) trackLocked(namespace, name string) *trackedService {
 	if r.namespaces[namespace] == nil {
 		r.namespaces[namespace] = &trackedNamespace{services: map[string]*trackedService{}, sources: map[string]*source{}}
