@@ -42,7 +42,7 @@ func (w AdmissionWarner) Warn(ctx context.Context, request *admissionv1.Admissio
 	if err != nil {
 		return nil, fmt.Errorf("list the pods that the NetworkPolicy selects: %w", err)
 	}
-	networks := classifier{Settings: w.Settings, kube: w.Kube}
+	networks := classifier{Settings: w.Settings, kube: w.Kube, fetched: map[string]networkKind{}}
 	for i := range pods {
 		if pods[i].underlay, err = networks.listUnderlayInterfaces(ctx, pods[i].pod); err != nil {
 			return nil, err

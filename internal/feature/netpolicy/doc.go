@@ -1,7 +1,7 @@
 // Package netpolicy warns about NetworkPolicies that select pods with an underlay interface. The traffic of
 // such an interface bypasses the node, where network plugins enforce policies. The package enforces nothing.
 //
-// [Run] keeps one Warning event on each such policy, and [AdmissionWarner] gives the webhook the same text.
+// [Settings.Duty] keeps one Warning event on each such policy, and [AdmissionWarner] gives the webhook the same text.
 //
 // A MultiNetworkPolicy does not end a warning, because its existence does not prove that it is enforced:
 // multi-networkpolicy-nftables ignores a policy for a network whose first plugin it was not configured for.

@@ -54,15 +54,15 @@ func parseNetwork(config string) network {
 		return network{kind: kindUnknown}
 	}
 	underlayPlugins := []string{"macvlan", "ipvlan", "vlan", "sriov", "ib-sriov", "ipoib", "ovs", "bridge", "cnv-bridge", "host-device", "macvtap", "bond"}
+	usesHoldfastIPAM := parsed.IPAM == forecast.OwnIPAM
 	for _, plugin := range parsed.Plugins {
-		if !slices.Contains(underlayPlugins, plugin.Type) {
-			continue
+		switch {
+		case !slices.Contains(underlayPlugins, plugin.Type):
+		case plugin.IsGateway:
+			return network{kindGatewayBridge, usesHoldfastIPAM}
+		default:
+			return network{kindUnderlay, usesHoldfastIPAM}
 		}
-		n := network{kind: kindUnderlay, usesHoldfastIPAM: parsed.IPAM == forecast.OwnIPAM}
-		if plugin.IsGateway {
-			n.kind = kindGatewayBridge
-		}
-		return n
 	}
 	return network{kind: kindRouted}
 }
@@ -110,7 +110,6 @@ type classifier struct {
 	fetched map[string]networkKind
 }
 
-// classify returns the kind of the network with this name.
 func (c *classifier) classify(ctx context.Context, name string) (networkKind, error) {
 	if name == "" {
 		return kindUnknown, nil
@@ -125,9 +124,6 @@ func (c *classifier) classify(ctx context.Context, name string) (networkKind, er
 		return kind, nil
 	}
 	kind, err := fetchKind(ctx, c.kube, name)
-	if c.fetched == nil {
-		c.fetched = map[string]networkKind{}
-	}
 	c.fetched[name] = kind
 	return kind, err
 }
