@@ -2,10 +2,13 @@ package audit
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 )
 
 // Violation reports that a cluster's address records break a consistency rule, such as "one address, one
@@ -102,4 +105,51 @@ func FindViolations(s Snapshot) []Violation {
 		slices.SortFunc(found[before:], func(a, b Violation) int { return cmp.Compare(a.Detail, b.Detail) })
 	}
 	return found
+}
+
+// FindPersistentViolations takes several snapshots, with a pause between them, and returns the violations
+// that all of them have. A single snapshot proves nothing: in a cluster under load, records that are updated
+// asynchronously disagree for a moment. FindPersistentViolations returns as soon as no violation is left.
+//
+// A record that is missing from a snapshot hides the violations that involve it. Therefore violations of the
+// rule [RuleAllRecordsReadable] are returned if any snapshot has them.
+func FindPersistentViolations(ctx context.Context, snapshots int, pause time.Duration, take func(context.Context) Snapshot) []Violation {
+	unread := func(v Violation) bool { return v.Rule == RuleAllRecordsReadable }
+	left := FindViolations(take(ctx))
+	for range snapshots - 1 {
+		if !slices.ContainsFunc(left, func(v Violation) bool { return !unread(v) }) {
+			break
+		}
+		if !clock.Sleep(ctx, pause, nil) {
+			return left
+		}
+		now := FindViolations(take(ctx))
+		left = slices.DeleteFunc(left, func(v Violation) bool { return !unread(v) && !slices.Contains(now, v) })
+		for _, v := range now {
+			if unread(v) && !slices.Contains(left, v) {
+				left = append(left, v)
+			}
+		}
+	}
+	return left
+}
+
+// WaitUntilConsistent takes snapshots until one has no violations, and then returns nil. When timeout has
+// passed, it returns the violations of the last snapshot. It does not wait if a snapshot has a violation that
+// must never occur, such as two pods with one address: see [Violation.Never].
+func WaitUntilConsistent(ctx context.Context, timeout time.Duration, takeSnapshot func(context.Context) Snapshot) []Violation {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var last []Violation
+	for {
+		found := FindViolations(takeSnapshot(ctx))
+		if ctx.Err() != nil && last != nil {
+			return last // A snapshot taken after the deadline is incomplete.
+		}
+		last = found
+		isFinal := len(found) == 0 || slices.ContainsFunc(found, func(v Violation) bool { return v.Never })
+		if isFinal || !clock.Sleep(ctx, 500*time.Millisecond, nil) {
+			return found
+		}
+	}
 }

@@ -2,7 +2,6 @@ package audit
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
+	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -20,8 +20,9 @@ import (
 // indexedSnapshot is a Snapshot with indexes, in which the consistency checks look up objects.
 type indexedSnapshot struct {
 	Snapshot
-	hosts map[string]*Host // The key is the node's UID.
-	pools map[string]view.Pool
+	hosts        map[string]*Host // The key is the node's UID.
+	pools        map[string]view.Pool
+	perNodePools []pernode.Pool
 	// pins has the pins of pod names and virtual machines, and otherIPAMPins those of single pods.
 	pins, otherIPAMPins map[netip.Addr]lease.Pin
 	addressesOfNodes    []netip.Addr
@@ -30,15 +31,11 @@ type indexedSnapshot struct {
 	nicInterfaces       map[netip.Addr]string        // The value is the journal's name for the DRANET NIC with the address.
 }
 
-// endpointAddress is an address that a SpiderEndpoint has recorded for one of the pod's interfaces.
+// endpointAddress is an address that a SpiderEndpoint has recorded for one of the pod's interfaces. Messages print it.
 type endpointAddress struct {
 	Interface string
 	Prefix    netip.Prefix
 	Pool      string
-}
-
-func (a endpointAddress) String() string {
-	return fmt.Sprintf("{%s %s %s}", a.Interface, a.Prefix, a.Pool)
 }
 
 func newIndexedSnapshot(s Snapshot) *indexedSnapshot {
@@ -67,6 +64,9 @@ func newIndexedSnapshot(s Snapshot) *indexedSnapshot {
 	}
 	for _, pool := range s.Pools {
 		v.pools[pool.Name] = pool
+		if divided, ok := pernode.Parse(pool.Stored); ok {
+			v.perNodePools = append(v.perNodePools, divided)
+		}
 	}
 	for _, b := range s.Blocks {
 		for _, p := range b.Pins {
@@ -111,8 +111,7 @@ func (n *NetworkNamespace) displayName() string {
 	return n.Namespace + "/" + n.Pod
 }
 
-// podOf returns the pod of a network namespace. It returns nil if the pod is
-// gone, or another pod has its name now.
+// podOf returns the pod of a network namespace. It returns nil if the pod is gone, or another pod has its name now.
 func (v *indexedSnapshot) podOf(n *NetworkNamespace) *view.Pod {
 	p := v.Pods[n.Namespace+"/"+n.Pod]
 	orphaned := n.Sandbox == "" && !n.FromStatus
@@ -143,7 +142,6 @@ func (v *indexedSnapshot) withOnlyHoldfastAddresses(n *NetworkNamespace) *Networ
 // know them when it requests the address.
 func isEntryForDRANETNIC(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
 
-// isInPoolOrLeased reports whether a pool offers the address, or a node leases it.
 func (v *indexedSnapshot) isInPoolOrLeased(addr netip.Addr) bool {
 	_, leased := v.BlockOf(addr).LesseeOf(addr)
 	return leased || slices.ContainsFunc(v.Pools, func(p view.Pool) bool { return p.Addresses.Contains(addr) })
@@ -172,20 +170,10 @@ func (v *indexedSnapshot) addressesKeptForPodName(namespace, pod string) bool {
 	return keep.Decide(pin, "", f).Lasts()
 }
 
-// assignedJournalEntries iterates over the entries of the node's journal whose address is assigned to a pod.
 func (n *Host) assignedJournalEntries(yield func(*lease.Entry) bool) {
 	for i := range n.Journal {
 		if n.Journal[i].State == lease.Assigned && !yield(&n.Journal[i]) {
 			return
 		}
 	}
-}
-
-func (n *Host) journalEntry(addr netip.Addr) *lease.Entry {
-	for i := range n.Journal {
-		if n.Journal[i].Addr == addr {
-			return &n.Journal[i]
-		}
-	}
-	return nil
 }

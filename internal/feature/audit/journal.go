@@ -1,37 +1,33 @@
 package audit
 
 import (
+	"slices"
+
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // checkPodAddressesAssigned checks that the journal of a pod's node assigns each of the pod's addresses to
 // that pod.
 func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
+	for _, n := range v.Hosts {
 		if n.Journal == nil {
 			continue // checkAllRecordsReadable reports the missing journal.
 		}
 		for j := range n.Namespaces {
 			ns := v.withOnlyHoldfastAddresses(&n.Namespaces[j])
 			for _, a := range ns.Addresses {
-				checkJournalAssignsPodAddress(n, ns, a, report)
+				addr := a.Prefix.Addr()
+				i := slices.IndexFunc(n.Journal, func(e lease.Entry) bool { return e.Addr == addr })
+				if i < 0 {
+					report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
+				} else if e := &n.Journal[i]; e.State != lease.Assigned {
+					report("%s has %s on %s, and the journal of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
+				} else if e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || entryNamesDifferentSandbox(e, ns) {
+					report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
+						ns.displayName(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
+				}
 			}
 		}
-	}
-}
-
-func checkJournalAssignsPodAddress(n *Host, ns *NetworkNamespace, a InterfaceAddress, report reportViolationFunc) {
-	addr := a.Prefix.Addr()
-	e := n.journalEntry(addr)
-	switch {
-	case e == nil:
-		report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
-	case e.State != lease.Assigned:
-		report("%s has %s on %s, and the journal of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
-	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || entryNamesDifferentSandbox(e, ns):
-		report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
-			ns.displayName(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
 	}
 }
 
@@ -43,14 +39,12 @@ func entryNamesDifferentSandbox(e *lease.Entry, ns *NetworkNamespace) bool {
 
 // checkNoAddressLeaked reports leaked addresses, which a journal assigns but no pod has.
 func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
-		n.assignedJournalEntries(func(e *lease.Entry) bool {
+	for _, n := range v.Hosts {
+		for e := range n.assignedJournalEntries {
 			if !n.podHasAssignedAddress(e) {
 				report("the journal of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
 			}
-			return true
-		})
+		}
 	}
 }
 
@@ -62,8 +56,7 @@ func (n *Host) podHasAssignedAddress(e *lease.Entry) bool {
 		for _, a := range ns.Addresses {
 			sameInterface := a.Interface == e.Owner.Interface && ns.Sandbox == e.Container
 			nicOfSamePod := isEntryForDRANETNIC(e) && ns.PodUID == e.Owner.PodUID
-			sameOwner := sameInterface || nicOfSamePod
-			if a.Prefix.Addr() == e.Addr && sameOwner {
+			if a.Prefix.Addr() == e.Addr && (sameInterface || nicOfSamePod) {
 				return true
 			}
 		}
@@ -74,8 +67,7 @@ func (n *Host) podHasAssignedAddress(e *lease.Entry) bool {
 // checkJournalAddressesAreLeased checks that a node leases every address in its journal. Otherwise the node's
 // agent could assign an address that a pod on another node has.
 func checkJournalAddressesAreLeased(v *indexedSnapshot, report reportViolationFunc) {
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
+	for _, n := range v.Hosts {
 		for _, e := range n.Journal {
 			if e.Moved {
 				continue // The address has followed its StatefulSet pod or virtual machine to another node.

@@ -4,20 +4,10 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 )
 
-// perNodePools iterates over the pools that have a part for each node.
-func (v *indexedSnapshot) perNodePools(yield func(pernode.Pool) bool) {
-	for _, p := range v.Pools {
-		if pool, ok := pernode.Parse(p.Stored); ok && !yield(pool) {
-			return
-		}
-	}
-}
-
 func checkNodesHaveParts(v *indexedSnapshot, report reportViolationFunc) {
-	for pool := range v.perNodePools {
+	for _, pool := range v.perNodePools {
 		for _, node := range v.Nodes {
 			if reason := pool.WhyMissing(node); reason != "" {
 				report("node %s has no part of pool %s: %s", node.Name, pool.Name, reason)
@@ -27,7 +17,7 @@ func checkNodesHaveParts(v *indexedSnapshot, report reportViolationFunc) {
 }
 
 func checkOneNodePerPart(v *indexedSnapshot, report reportViolationFunc) {
-	for pool := range v.perNodePools {
+	for _, pool := range v.perNodePools {
 		for number, names := range pool.SharedNumbers(v.Nodes) {
 			report("the nodes %s have number %d, and share a part of pool %s", strings.Join(names, ", "), number, pool.Name)
 		}
@@ -37,9 +27,8 @@ func checkOneNodePerPart(v *indexedSnapshot, report reportViolationFunc) {
 // checkPodsAreInTheirNodesParts finds nodes whose number has changed under their pods. It skips virtual
 // machines, which keep their addresses wherever they run.
 func checkPodsAreInTheirNodesParts(v *indexedSnapshot, report reportViolationFunc) {
-	for pool := range v.perNodePools {
-		for i := range v.Hosts {
-			node := &v.Hosts[i]
+	for _, pool := range v.perNodePools {
+		for _, node := range v.Hosts {
 			for e := range node.assignedJournalEntries {
 				if node.Object == nil || e.BelongsToVirtualMachine() || !v.pools[pool.Name].Addresses.Contains(e.Addr) {
 					continue

@@ -51,39 +51,32 @@ func checkEndpointsMatchPods(v *indexedSnapshot, report reportViolationFunc) {
 		checkEndpointMatchesNetns(name, v.listed[name], ns, report)
 		// Addresses from a pod's status mean that a production cluster is being audited. Pools are not
 		// checked there, because a pool may have been edited while its pods keep their addresses.
-		if !ns.FromStatus {
-			v.checkPoolsOfferEndpointAddresses(name, report)
+		if ns.FromStatus {
+			return
+		}
+		for _, a := range v.listed[name] {
+			switch pool, exists := v.pools[a.Pool]; {
+			case !exists:
+				report("the endpoint of %s says %s is of pool %q, which does not exist", name, a.Prefix, a.Pool)
+			case !pool.Addresses.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || podPrefixLength(&pool) != a.Prefix.Bits():
+				report("the endpoint of %s says %s is of pool %s, which does not offer it", name, a.Prefix, a.Pool)
+			}
 		}
 	})
 }
 
 func checkEndpointMatchesNetns(name string, listed []endpointAddress, ns *NetworkNamespace, report reportViolationFunc) {
-	said := func(a InterfaceAddress) bool {
-		return slices.ContainsFunc(listed, func(x endpointAddress) bool {
-			if ns.FromStatus { // A pod's status has no prefix lengths.
-				return x.Interface == a.Interface && x.Prefix.Addr() == a.Prefix.Addr()
-			}
-			return x.Interface == a.Interface && x.Prefix == a.Prefix
-		})
-	}
 	for _, a := range ns.Addresses {
-		if !said(a) {
+		isSame := func(x endpointAddress) bool {
+			hasSameLength := ns.FromStatus || x.Prefix.Bits() == a.Prefix.Bits() // A pod's status has no prefix lengths.
+			return x.Interface == a.Interface && x.Prefix.Addr() == a.Prefix.Addr() && hasSameLength
+		}
+		if !slices.ContainsFunc(listed, isSame) {
 			report("%s has %s on %s, and its endpoint does not say so: %v", name, a.Prefix, a.Interface, listed)
 		}
 	}
 	if len(slices.DeleteFunc(slices.Clone(listed), endpointAddress.isKeptWithoutInterface)) > len(ns.Addresses) && !ns.FromStatus {
 		report("the endpoint of %s says %v, and its network namespace has %v", name, listed, ns.Addresses)
-	}
-}
-
-func (v *indexedSnapshot) checkPoolsOfferEndpointAddresses(name string, report reportViolationFunc) {
-	for _, a := range v.listed[name] {
-		switch pool, exists := v.pools[a.Pool]; {
-		case !exists:
-			report("the endpoint of %s says %s is of pool %q, which does not exist", name, a.Prefix, a.Pool)
-		case !pool.Addresses.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || podPrefixLength(&pool) != a.Prefix.Bits():
-			report("the endpoint of %s says %s is of pool %s, which does not offer it", name, a.Prefix, a.Pool)
-		}
 	}
 }
 

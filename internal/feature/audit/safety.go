@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // checkAllRecordsReadable reports every record that could not be read, because the other rules find nothing wrong
@@ -31,18 +30,16 @@ func checkAllRecordsReadable(v *indexedSnapshot, report reportViolationFunc) {
 		report("no node was seen")
 	}
 	seen := map[string]bool{}
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
+	for _, n := range v.Hosts {
 		if n.Namespaces == nil {
 			report("node %s: its network namespaces were not seen", n.Name)
 		}
 		if n.Journal == nil {
 			report("node %s: its journal was not seen", n.Name)
 		}
-		for j := range n.Namespaces {
-			ns := &n.Namespaces[j]
+		for _, ns := range n.Namespaces {
 			addressesSeen := ns.FromStatus || len(ns.Addresses) > 0
-			if p := v.podOf(ns); p != nil && addressesSeen {
+			if p := v.podOf(&ns); p != nil && addressesSeen {
 				seen[nameOf(p)] = true
 			}
 		}
@@ -63,8 +60,7 @@ func checkOnePodPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 	}
 	holders := map[netip.Addr][]string{}
 	machines, fromStatus := map[netip.Addr]map[string]bool{}, false
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
+	for _, n := range v.Hosts {
 		for j := range n.Namespaces {
 			ns := &n.Namespaces[j]
 			if ns.FromStatus {
@@ -120,15 +116,12 @@ func checkBlocksAreValid(v *indexedSnapshot, report reportViolationFunc) {
 // could then give the address to a pod.
 func checkOneAssignmentPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 	on := map[netip.Addr][]string{}
-	for i := range v.Hosts {
-		n := &v.Hosts[i]
-		n.assignedJournalEntries(func(e *lease.Entry) bool {
-			if e.Moved {
-				return true
+	for _, n := range v.Hosts {
+		for e := range n.assignedJournalEntries {
+			if !e.Moved {
+				on[e.Addr] = append(on[e.Addr], n.Name)
 			}
-			on[e.Addr] = append(on[e.Addr], n.Name)
-			return true
-		})
+		}
 	}
 	for addr, nodes := range on {
 		if len(nodes) > 1 {

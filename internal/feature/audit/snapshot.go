@@ -54,11 +54,9 @@ type Host struct {
 	UID  string
 	// Object is the Node, whose labels select its parts of pools. If it is nil, its parts are not checked.
 	Object *corev1.Node
-	// Namespaces are the network namespaces on the node. Nil means that the
-	// node did not answer.
+	// Namespaces are the network namespaces on the node. Nil means that the node did not answer.
 	Namespaces []NetworkNamespace
-	// Journal is the journal of the node's agent. Nil means that the agent did
-	// not answer.
+	// Journal is the journal of the node's agent. Nil means that the agent did not answer.
 	Journal []lease.Entry
 }
 

@@ -1,8 +1,6 @@
 package audit
 
-import (
-	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-)
+import "github.com/holdfast-ipam/holdfast/internal/kube/application"
 
 func checkSubnetsAreValidAndApart(v *indexedSnapshot, report reportViolationFunc) {
 	for parties, text := range v.Subnets.Conflicts() {
