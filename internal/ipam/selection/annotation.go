@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,17 +40,8 @@ const (
 	exampleRoutes    = `[{"dst":"10.7.0.0/16","gw":"10.6.0.2"}]`
 )
 
-// Route is a route that a pod asks for.
-type Route struct {
-	// Destination is a network prefix whose host bits are zero.
-	Destination netip.Prefix
-	// Gateway has the same IP version as Destination.
-	Gateway netip.Addr
-}
-
 func describePodAnnotation(key string) string { return "annotation " + key + " of the pod" }
 
-// poolsFromPoolAnnotation returns the pool names in the pod's [PoolAnnotation].
 func (in *Input) poolsFromPoolAnnotation() (poolNameList, error) {
 	return in.Decoded.pools.value, in.Decoded.pools.err
 }
@@ -82,23 +72,7 @@ type interfacePools struct {
 	CleanGateway bool     `json:"cleangateway"`
 }
 
-// parsePoolListAnnotation parses [PoolListAnnotation]. It returns nil if the annotation is absent.
-func parsePoolListAnnotation(annotations map[string]string) (list []interfacePools, err error) {
-	text, ok := annotations[PoolListAnnotation]
-	if !ok {
-		return nil, nil
-	}
-	if err := decodeAnnotation(describePodAnnotation(PoolListAnnotation), text, examplePoolList, &list); err != nil {
-		return nil, err
-	}
-	if err := bounded.Check(len(list), bounded.Interfaces, "elements"); err != nil {
-		return nil, limitError(describePodAnnotation(PoolListAnnotation), err)
-	}
-	return list, nil
-}
-
-// poolsFromListAnnotation returns the pool names that the pod's [PoolListAnnotation] gives for the interface.
-// If the annotation is present, it must name pools for every interface on a LAN.
+// poolsFromListAnnotation reads [PoolListAnnotation]. If that is present, it must name pools for every interface on a LAN.
 func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 	text, ok := in.Pod.Annotations[PoolListAnnotation]
 	if !ok {
@@ -110,17 +84,16 @@ func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 		return poolNameList{}, list.err
 	}
 	element, reason := in.findInterfacePools(list.value)
-	if reason != "" && in.Decoded.mayHaveOutdatedAnnotations() {
-		return poolNameList{}, nil // The interface was plugged in or renamed later.
-	}
-	if reason != "" && in.isLeftToRoutedNetwork(list.value) {
+	switch {
+	case reason == "":
+		pools := poolNameList{source: from, ipv4: element.IPv4, ipv6: element.IPv6, cleanGateway: element.CleanGateway, namedByPod: true}
+		return pools, pools.checkNotEmpty(text, examplePoolList)
+	case in.Decoded.mayHaveOutdatedAnnotations(): // The interface was plugged in or renamed later.
+		return poolNameList{}, nil
+	case in.isLeftToRoutedNetwork(list.value):
 		return poolNameList{}, nil
 	}
-	if reason != "" {
-		return poolNameList{}, &InputError{Where: from, Reason: reason}
-	}
-	pools := poolNameList{source: from, ipv4: element.IPv4, ipv6: element.IPv6, cleanGateway: element.CleanGateway, namedByPod: true}
-	return pools, pools.checkNotEmpty(text, examplePoolList)
+	return poolNameList{}, &InputError{Where: from, Reason: reason}
 }
 
 // isLeftToRoutedNetwork reports whether the interface is in the routed network, and the list has elements only for the
@@ -164,8 +137,7 @@ func (in *Input) findInterfacePools(list []interfacePools) (element interfacePoo
 	return list[n], ""
 }
 
-// interfaceIndex returns the position of the interface in the pod: 0 for eth0, 1 for the first secondary
-// network, and so on.
+// interfaceIndex returns 0 for eth0, 1 for the first secondary network, and so on.
 func (in *Input) interfaceIndex() (int, bool) {
 	if in.Interface == firstInterface {
 		return 0, true
@@ -180,14 +152,6 @@ func (in *Input) interfaceIndex() (int, bool) {
 	return n, ok && err == nil && n > 0
 }
 
-// isLastInterface reports whether the interface is the pod's last interface.
-func (in *Input) isLastInterface() bool {
-	n, ok := in.interfaceIndex()
-	networks := in.Decoded.secondaryNetworks
-	return ok && networks.err == nil && n >= len(networks.value)
-}
-
-// poolsFromNamespace returns the pools that the namespace's annotations name.
 func (in *Input) poolsFromNamespace() (poolNameList, error) {
 	pools := poolNameList{source: "annotation " + NamespaceIPv4Annotation + " or " + NamespaceIPv6Annotation + " of namespace " + in.Pod.Namespace, isShared: true}
 	for key, list := range map[string]*[]string{NamespaceIPv4Annotation: &pools.ipv4, NamespaceIPv6Annotation: &pools.ipv6} {
@@ -202,9 +166,8 @@ func (in *Input) poolsFromNamespace() (poolNameList, error) {
 	return pools, nil
 }
 
-// checkNotEmpty returns an error if an annotation names no pool. text is the annotation's value, and example
-// is a valid value for the message. The error lists the unknown keys in text, because the pool may be under a
-// misspelled key.
+// checkNotEmpty returns an error if an annotation names no pool. The error lists the unknown keys in the annotation's
+// text, because the pool may be under a misspelled key.
 func (n *poolNameList) checkNotEmpty(text, example string) error {
 	if !n.isEmpty() {
 		return nil
@@ -214,6 +177,17 @@ func (n *poolNameList) checkNotEmpty(text, example string) error {
 		reason += fmt.Sprintf(", and has unknown keys: %s", strings.Join(keys, ", "))
 	}
 	return &InputError{Where: n.source, Reason: reason + ": want " + example}
+}
+
+// UnknownKeyWarnings returns one warning for each pool annotation ([PoolAnnotation], [PoolListAnnotation]) whose
+// JSON has unknown keys. As with Spiderpool, the pod still gets its addresses according to the known keys.
+func UnknownKeyWarnings(annotations map[string]string) (warnings []string) {
+	for _, annotation := range []struct{ key, want string }{{PoolAnnotation, examplePool}, {PoolListAnnotation, examplePoolList}} {
+		if keys := unknownPoolAnnotationKeys(annotations[annotation.key]); len(keys) > 0 {
+			warnings = append(warnings, fmt.Sprintf("annotation %s has unknown keys, which have no effect: %s: want %s", annotation.key, strings.Join(keys, ", "), annotation.want))
+		}
+	}
+	return warnings
 }
 
 // unknownPoolAnnotationKeys returns the keys in a pool annotation that Holdfast does not know. text is a JSON
@@ -237,41 +211,6 @@ func unknownPoolAnnotationKeys(text string) []string {
 	return slices.Sorted(maps.Keys(unknown))
 }
 
-// parseRoutes returns the routes that a pod asks for.
-func parseRoutes(annotations map[string]string) ([]Route, error) {
-	text, ok := annotations[RoutesAnnotation]
-	if !ok {
-		return nil, nil
-	}
-	from := describePodAnnotation(RoutesAnnotation)
-	var list []struct {
-		Dst string `json:"dst"`
-		Gw  string `json:"gw"`
-	}
-	if err := decodeAnnotation(from, text, exampleRoutes, &list); err != nil {
-		return nil, err
-	}
-	if err := bounded.Check(len(list), bounded.Routes, "routes"); err != nil {
-		return nil, limitError(from, err)
-	}
-	var routes []Route
-	for i, r := range list {
-		dst, err := netip.ParsePrefix(r.Dst)
-		if err != nil || dst.Addr().Is4In6() {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: dst of element %d is %.80q: want a network like 10.7.0.0/16", i+1, r.Dst)}
-		}
-		gw, err := netip.ParseAddr(r.Gw)
-		if err != nil || gw.Zone() != "" || gw.Is4In6() {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: gw of element %d is %.80q: want an address like 10.6.0.2", i+1, r.Gw)}
-		}
-		if dst.Addr().Is4() != gw.Is4() {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: dst and gw of element %d (%s, %s) are of two IP versions", i+1, dst, gw)}
-		}
-		routes = append(routes, Route{Destination: dst.Masked(), Gateway: gw})
-	}
-	return routes, nil
-}
-
 // decodeAnnotation parses text, the JSON value of an annotation. For the error message, source names the
 // annotation and example is a valid value.
 func decodeAnnotation(source, text, example string, into any) error {
@@ -284,6 +223,23 @@ func decodeAnnotation(source, text, example string, into any) error {
 	}
 	err = cmp.Or(spelling.CheckCharacters(text), err)
 	return &InputError{Where: source, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), example)}
+}
+
+// decodeListAnnotation parses a pod's annotation that is a JSON list of at most limit elements, which an error calls
+// unit. It returns nil if the annotation is absent.
+func decodeListAnnotation[T any](annotations map[string]string, key, example string, limit int, unit string) ([]T, error) {
+	text, ok := annotations[key]
+	if !ok {
+		return nil, nil
+	}
+	var list []T
+	if err := decodeAnnotation(describePodAnnotation(key), text, example, &list); err != nil {
+		return nil, err
+	}
+	if err := bounded.Check(len(list), limit, unit); err != nil {
+		return nil, limitError(describePodAnnotation(key), err)
+	}
+	return list, nil
 }
 
 // describeJSONError returns the message of a JSON error without the names of Go types.

@@ -16,14 +16,10 @@ type ApplicationIndex interface {
 
 // applicationMismatchReason refuses an automatic pool to the pods of other applications.
 func (in *Input) applicationMismatchReason(pool *v2beta1.SpiderIPPool) string {
-	if !application.IsAutomatic(pool) {
+	if !application.IsAutomatic(pool) || application.ServesPod(pool, in.Pod) {
 		return ""
 	}
-	owner := application.KeyOfPool(pool).Application
-	if application.ServesPod(pool, in.Pod) {
-		return ""
-	}
-	return "is the automatic pool of " + owner.String()
+	return "is the automatic pool of " + application.KeyOfPool(pool).Application.String()
 }
 
 // Subnets returns the subnets that the pod names for an interface.

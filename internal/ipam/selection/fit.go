@@ -1,6 +1,7 @@
 package selection
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -68,8 +69,7 @@ func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
 	return ""
 }
 
-// partMismatchReason applies to a pool that is divided into one subnet per node (spec.perNode). It returns a reason
-// for refusing addr if addr lies outside this node's subnet, and otherwise an empty string.
+// partMismatchReason refuses an address outside the node's subnet, if spec.perNode divides the pool.
 func (in *Input) partMismatchReason(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	if in.Node == nil || !addr.IsValid() {
 		return ""
@@ -143,6 +143,34 @@ func (in *Input) networkMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	return appendSpiderpoolWording(reason, same)
 }
 
+// ParentInterface is the node interface on which the pod's interface is created.
+type ParentInterface struct {
+	Name string
+	// Addresses lists the addresses that are configured on this interface of the node.
+	Addresses []netip.Prefix
+}
+
+// parentInterfaceMismatchReason refuses a pool in whose subnet [Input.Master] has no address. The master is then on
+// another network, or on another rail (parallel fabric) of the same network.
+func (in *Input) parentInterfaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
+	if in.Master == nil {
+		return ""
+	}
+	subnet, err := pool.Spec.Prefix()
+	if err != nil {
+		return fmt.Sprintf("has no usable subnet (spec.subnet is %q)", pool.Spec.Subnet)
+	}
+	var has []string
+	for _, a := range in.Master.Addresses {
+		if subnet.Contains(a.Addr()) {
+			return ""
+		}
+		has = append(has, a.String())
+	}
+	return fmt.Sprintf("is not for master %s, which has %s and nothing in spec.subnet %s (match_master_subnet of the network's configuration)",
+		in.Master.Name, cmp.Or(strings.Join(has, ", "), "no address"), subnet)
+}
+
 // appendSpiderpoolWording appends Spiderpool's error text to the reason why a pool is refused, because users'
 // alerts match that text. An empty reason stays empty.
 func appendSpiderpoolWording(reason, wording string) string {
@@ -163,12 +191,11 @@ func reasonIfLabelsMismatch(specField string, selector *metav1.LabelSelector, ki
 	if selector == nil {
 		return ""
 	}
-	s, err := metav1.LabelSelectorAsSelector(selector)
-	if err != nil {
+	switch s, err := metav1.LabelSelectorAsSelector(selector); {
+	case err != nil:
 		return fmt.Sprintf("has an invalid spec.%s: %s", specField, err)
+	case !s.Matches(labels.Set(objectLabels)):
+		return fmt.Sprintf("is not for %s %s, whose labels do not match (spec.%s)", kind, name, specField)
 	}
-	if s.Matches(labels.Set(objectLabels)) {
-		return ""
-	}
-	return fmt.Sprintf("is not for %s %s, whose labels do not match (spec.%s)", kind, name, specField)
+	return ""
 }

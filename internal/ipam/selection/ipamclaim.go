@@ -68,7 +68,6 @@ func (p *Pod) SharesIPAMClaimReference(ifname string) bool {
 	return i >= 0 && slices.ContainsFunc(networks, func(n multusNetwork) bool { return n.Interface != ifname && n.IPAMClaim == networks[i].IPAMClaim })
 }
 
-// addressesFromIPAMClaim returns the addresses of the interface's IPAMClaim.
 func (in *Input) addressesFromIPAMClaim() ([]StaticAddress, error) {
 	if in.IPAMClaim.Name == "" {
 		return nil, nil

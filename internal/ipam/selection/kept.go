@@ -125,7 +125,7 @@ func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
 		return pool
 	}
 	for _, pool := range h.in.Pools.List() {
-		if isInSubnet(pool, k.Addr) && pool.Spec.Has(k.Addr) {
+		if pool.Spec.Has(k.Addr) {
 			return pool
 		}
 	}
@@ -204,12 +204,7 @@ func (h *Heir) NamesPoolOf(k KeptAddress) bool {
 }
 
 func (h *Heir) hasSubnetOf(addr netip.Addr) bool {
-	return slices.ContainsFunc(h.pools, func(p *v2beta1.SpiderIPPool) bool { return isInSubnet(p, addr) })
-}
-
-func isInSubnet(pool *v2beta1.SpiderIPPool, addr netip.Addr) bool {
-	subnet, err := pool.Spec.Prefix()
-	return err == nil && subnet.Contains(addr)
+	return anySubnetOverlaps(h.pools, netip.PrefixFrom(addr, addr.BitLen()))
 }
 
 // isOnOtherInterface reports whether the pod has a network on some interface, but not on this one. An ADD knows

@@ -1,35 +1,26 @@
 package selection
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // KubeVirtInterfaceName returns the name that KubeVirt gives to the pod interface for a secondary network of a
 // virtual machine.
 func KubeVirtInterfaceName(network string) string {
-	sum := sha256.Sum256([]byte(network))
-	return hashedInterfacePrefix + hex.EncodeToString(sum[:])[:hashedInterfaceDigits]
+	return hashedInterfacePrefix + application.Hash(network)[:hashedInterfaceDigits]
 }
 
-// A result of [KubeVirtInterfaceName] consists of hashedInterfacePrefix and hashedInterfaceDigits hexadecimal
-// digits.
+// A result of [KubeVirtInterfaceName] has this prefix, and this many hexadecimal digits.
 const (
 	hashedInterfacePrefix = "pod"
 	hashedInterfaceDigits = 11
 )
-
-func isKubeVirtInterfaceName(ifname string) bool {
-	digits, ok := strings.CutPrefix(ifname, hashedInterfacePrefix)
-	return ok && len(digits) == hashedInterfaceDigits
-}
 
 // OrdinalInterfaceName returns the name that Multus and older versions of KubeVirt give to the pod interface
 // for a secondary network. The first such network has the position 1.

@@ -3,6 +3,7 @@ package selection
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -18,9 +19,7 @@ func (p *Pod) mayHaveOutdatedAnnotations() bool {
 }
 
 // takesOverOwnGuest reports whether the pod is the target of a live migration within one virtual machine.
-func (p *Pod) takesOverOwnGuest() bool {
-	return p.Machine != "" && p.IsMigrationTarget && !p.IsMigrationReceiver
-}
+func (p *Pod) takesOverOwnGuest() bool { return p.Machine != "" && p.isMigratingGuest() }
 
 // networkPoolsIfAnnotationsOutdated returns the pools of an IP version that the configuration of the interface's
 // network names. These pools take precedence over outdated annotations. The result is nil unless the pod
@@ -88,7 +87,7 @@ func (p *Pod) InterfaceNameAfterMigration(previous string) string {
 	}
 	position := 0
 	for _, n := range p.secondaryNetworks.value {
-		if !isKubeVirtInterfaceName(n.Interface) {
+		if digits, isHashed := strings.CutPrefix(n.Interface, hashedInterfacePrefix); !isHashed || len(digits) != hashedInterfaceDigits {
 			continue // The element is for a binding plugin.
 		}
 		if position++; previous == OrdinalInterfaceName(position) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 )
 
 const (
@@ -28,7 +30,6 @@ const (
 	secondaryInterfacePrefix = "net" // Secondary interfaces are called net1, net2, ... by default.
 )
 
-// multusNetwork is one Multus network of a pod.
 type multusNetwork struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
@@ -47,24 +48,25 @@ type multusNetwork struct {
 
 func (n multusNetwork) String() string { return n.Namespace + "/" + n.Name }
 
-// networkOf returns the namespace/name of the Multus network of an interface. clusterNetwork is the network of
-// eth0 unless the pod names another, and may be empty.
-func (p *Pod) networkOf(ifname, clusterNetwork string) (string, error) {
-	if ifname == firstInterface {
-		return p.networkOfFirstInterface(clusterNetwork)
+// Network returns the namespace/name of the interface's Multus network. Only the fields Pod, Interface and
+// ClusterNetwork have to be set.
+func (in *Input) Network() (string, error) {
+	p := in.withDecodedPod().Decoded
+	if in.Interface == firstInterface {
+		return p.networkOfFirstInterface(in.ClusterNetwork)
 	}
 	if p.secondaryNetworks.err != nil {
 		return "", p.secondaryNetworks.err
 	}
 	for _, n := range p.secondaryNetworks.value {
-		if n.Interface == ifname {
+		if n.Interface == in.Interface {
 			return n.String(), nil
 		}
 	}
-	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", ifname, networksAnnotation)
+	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", in.Interface, networksAnnotation)
 }
 
-// networkOfFirstInterface returns the namespace/name of the Multus network of eth0.
+// networkOfFirstInterface returns the namespace/name of the Multus network of eth0: see [Input.ClusterNetwork].
 func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 	_, annotated := p.Object.Annotations[defaultNetworkAnnotation]
 	networks := p.defaultNetwork.value
@@ -80,6 +82,32 @@ func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 	}
 	defaultNamespace, _, _ := strings.Cut(cmp.Or(clusterNetwork, multusNamespace), "/")
 	return cmp.Or(networks[0].Namespace, defaultNamespace) + "/" + networks[0].Name, nil
+}
+
+// CheckNetwork returns an [*InputError] if the pod attaches the interface to a Multus network of another
+// namespace that is not shared. sharedNamespaces is a comma-separated list; an empty list shares all
+// namespaces. Multus itself checks this only for secondary interfaces. Only the fields Pod, Interface and
+// ClusterNetwork have to be set.
+func (in *Input) CheckNetwork(sharedNamespaces string) error {
+	key := networksAnnotation
+	if in.Interface == firstInterface {
+		key = defaultNetworkAnnotation
+	}
+	if sharedNamespaces == "" || dra.IsInterface(in.Interface) || in.Pod.Annotations[key] == "" {
+		// Without the annotation, the interface is in the cluster's default network.
+		return nil
+	}
+	network, err := in.Network()
+	if err != nil {
+		return &InputError{Where: describePodAnnotation(key), Reason: err.Error()}
+	}
+	namespace, _, _ := strings.Cut(network, "/")
+	if namespace == in.Pod.Namespace || slices.Contains(strings.Split(sharedNamespaces, ","), namespace) {
+		return nil
+	}
+	return &InputError{Where: describePodAnnotation(key), Reason: fmt.Sprintf(
+		"network %s is for pods of namespace %s only: name one of namespace %s, or ask an administrator to share it (the chart's value multus.sharedNamespaces)",
+		network, namespace, in.Pod.Namespace)}
 }
 
 // AddressesInCNIArgs returns the entries under the key "ips" of an interface's cni-args. They reach the agent
@@ -142,16 +170,21 @@ func (in *Input) Networks() map[string]string {
 	return names
 }
 
-// parseSecondaryNetworks returns the pod's secondary networks. A network for which the pod names no interface gets
-// net1, net2 and so on, by its position.
-func parseSecondaryNetworks(pod *corev1.Pod) ([]multusNetwork, error) {
-	networks, err := parseNetworks(networksAnnotation, pod.Annotations[networksAnnotation], pod.Namespace)
-	for i := range networks {
-		if networks[i].Interface == "" {
-			networks[i].Interface = OrdinalInterfaceName(i + 1)
+// NamedNetworks maps each interface for which the pod's annotations name a Multus network to that network's
+// namespace/name. clusterNetwork is the cluster's default network, which decides the namespace of a network
+// for eth0, and may be empty. An invalid annotation names no network, because Multus refuses it.
+func NamedNetworks(pod *corev1.Pod, clusterNetwork string) map[string]string {
+	p, networks := decodePodNetworks(pod), map[string]string{}
+	for _, n := range p.secondaryNetworks.value {
+		networks[n.Interface] = n.String()
+	}
+	if text := pod.Annotations[defaultNetworkAnnotation]; text != "" {
+		p.defaultNetwork = newParsedAnnotation(parseNetworks(defaultNetworkAnnotation, text, ""))
+		if network, err := p.networkOfFirstInterface(clusterNetwork); err == nil {
+			networks[firstInterface] = network
 		}
 	}
-	return networks, err
+	return networks
 }
 
 // parseNetworks parses a Multus network annotation: a JSON list of networks, a single JSON object, or a
@@ -168,7 +201,12 @@ func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork
 		err = bounded.JSON(text, &networks[0])
 	default:
 		for _, item := range strings.SplitN(text, ",", bounded.Interfaces+1) {
-			networks = append(networks, parseNetwork(strings.TrimSpace(item)))
+			var n multusNetwork
+			n.Name, n.Interface, _ = strings.Cut(strings.TrimSpace(item), "@")
+			if namespace, name, ok := strings.Cut(n.Name, "/"); ok {
+				n.Namespace, n.Name = namespace, name
+			}
+			networks = append(networks, n)
 		}
 	}
 	if err = cmp.Or(err, checkNetworkLimits(networks)); bounded.IsExceeded(err) {
@@ -181,9 +219,7 @@ func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork
 		if networks[i].Name == "" {
 			return nil, fmt.Errorf("the pod's annotation %s has an invalid format: element %d has no name", key, i+1)
 		}
-		if networks[i].Namespace == "" {
-			networks[i].Namespace = defaultNamespace
-		}
+		networks[i].Namespace = cmp.Or(networks[i].Namespace, defaultNamespace)
 	}
 	return networks, nil
 }
@@ -206,12 +242,4 @@ func (p *Pod) checkNetworksWereRead() error {
 		return limitError(describePodAnnotation(defaultNetworkAnnotation), exceeded)
 	}
 	return nil
-}
-
-func parseNetwork(reference string) multusNetwork {
-	name, ifname, _ := strings.Cut(reference, "@")
-	if namespace, name, ok := strings.Cut(name, "/"); ok {
-		return multusNetwork{Namespace: namespace, Name: name, Interface: ifname}
-	}
-	return multusNetwork{Name: name, Interface: ifname}
 }

@@ -6,9 +6,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// overrideSource describes the place that names the pools of [Input.OverridePool].
-const overrideSource = "kubectl holdfast renumber --pool"
-
 // OverridePool makes [Select] use one pool for the IP version of an address, instead of the pools that are
 // named for the interface. The pool's own rules still apply. An empty name changes nothing.
 func (in *Input) OverridePool(replaced netip.Addr, pool string) {
@@ -21,8 +18,8 @@ func (in *Input) OverridePool(replaced netip.Addr, pool string) {
 	}
 }
 
-// applyPoolOverrides puts the pools of [Input.OverridePool] in the place of the named pools.
 func (in *Input) applyPoolOverrides(named poolNameList) poolNameList {
+	const overrideSource = "kubectl holdfast renumber --pool"
 	if in.overrideIPv4 != "" {
 		named.ipv4, named.source = []string{in.overrideIPv4}, overrideSource
 	}

@@ -11,11 +11,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
-// hasWildcard reports whether a pool name contains wildcards. These characters cannot occur in the name of an
-// object.
+// hasWildcard looks for characters that cannot occur in the name of an object.
 func hasWildcard(name string) bool { return strings.ContainsAny(name, `*?[\`) }
 
-// checkPoolNames returns an error if a list of pools is beyond a limit.
 func checkPoolNames(names []string) error {
 	patterns, bytes := 0, 0
 	for _, name := range names {
@@ -29,6 +27,41 @@ func checkPoolNames(names []string) error {
 		bounded.Check(bytes, bounded.PatternBytes, "bytes in the patterns of a list"))
 }
 
+// resolvePoolNames looks up the named pools, in order. A pool that matches several names is returned once.
+func (in *Input) resolvePoolNames(source string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
+	var pools []*v2beta1.SpiderIPPool
+	written := map[string]bool{}
+	taken := map[string]bool{}
+	take := func(pool *v2beta1.SpiderIPPool) {
+		if !taken[pool.Name] {
+			taken[pool.Name] = true
+			pools = append(pools, pool)
+		}
+	}
+	for _, name := range named {
+		if written[name] {
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
+		}
+		written[name] = true
+		if hasWildcard(name) {
+			matches, err := in.poolsMatchingPattern(source, version, name)
+			if err != nil {
+				return nil, err
+			}
+			for _, pool := range matches {
+				take(pool)
+			}
+			continue
+		}
+		pool, ok := in.Pools.Get(name)
+		if !ok {
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoteName(name))}
+		}
+		take(pool)
+	}
+	return pools, nil
+}
+
 // poolsMatchingPattern returns the pools of the IP version whose names match the pattern, sorted by name. A
 // pattern that matches no pool is an error, like the name of a missing pool.
 func (in *Input) poolsMatchingPattern(source string, version int64, pattern string) ([]*v2beta1.SpiderIPPool, error) {
@@ -38,7 +71,6 @@ func (in *Input) poolsMatchingPattern(source string, version int64, pattern stri
 	var matches []*v2beta1.SpiderIPPool
 	for _, pool := range in.Pools.List() {
 		if ok, _ := path.Match(pattern, pool.Name); ok && pool.Spec.Family() == version {
-			// The pattern was validated above.
 			matches = append(matches, pool)
 		}
 	}
@@ -47,4 +79,16 @@ func (in *Input) poolsMatchingPattern(source string, version int64, pattern stri
 	}
 	slices.SortFunc(matches, func(x, y *v2beta1.SpiderIPPool) int { return strings.Compare(x.Name, y.Name) })
 	return matches, nil
+}
+
+// MissingPools returns the names and patterns for an IP version that match no pool. One of them is enough to refuse
+// a pod. A list that is beyond a limit has none.
+func MissingPools(pools Pools, version int64, names []string) []string {
+	if checkPoolNames(names) != nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, err := (&Input{Pools: pools}).resolvePoolNames("", version, []string{name})
+		return err == nil
+	})
 }

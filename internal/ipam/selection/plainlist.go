@@ -31,7 +31,6 @@ func splitPlainList(text string) (items []string, err error) {
 	return items, nil
 }
 
-// poolReach holds the addresses and the subnets of some pools.
 type poolReach struct{ addresses, subnets *netipx.IPSet }
 
 // reachOf leaves out the pools whose subnets have nothing of listed.

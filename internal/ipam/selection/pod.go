@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
@@ -59,7 +60,7 @@ func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
 	p.OwnerKind, p.OwnerName = identity.TopOwner(pod)
 	p.defaultNetwork = newParsedAnnotation(parseNetworks(defaultNetworkAnnotation, pod.Annotations[defaultNetworkAnnotation], ""))
 	p.pools = newParsedAnnotation(parsePoolAnnotation(pod.Annotations))
-	p.poolsByInterface = newParsedAnnotation(parsePoolListAnnotation(pod.Annotations))
+	p.poolsByInterface = newParsedAnnotation(decodeListAnnotation[interfacePools](pod.Annotations, PoolListAnnotation, examplePoolList, bounded.Interfaces, "elements"))
 	p.subnets = newParsedAnnotation(application.ParseRequest(pod.Annotations))
 	p.routes = newParsedAnnotation(parseRoutes(pod.Annotations))
 	p.staticAddresses = newParsedAnnotation(addressesByInterface(pod.Annotations, describePodAnnotation(AddressesAnnotation)))
@@ -68,7 +69,13 @@ func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
 
 // decodePodNetworks decodes only the pod's virtual machine, secondary networks and IPAMClaims.
 func decodePodNetworks(pod *corev1.Pod) *Pod {
-	p := &Pod{Object: pod, secondaryNetworks: newParsedAnnotation(parseSecondaryNetworks(pod))}
+	networks, err := parseNetworks(networksAnnotation, pod.Annotations[networksAnnotation], pod.Namespace)
+	for i := range networks {
+		if networks[i].Interface == "" {
+			networks[i].Interface = OrdinalInterfaceName(i + 1)
+		}
+	}
+	p := &Pod{Object: pod, secondaryNetworks: newParsedAnnotation(networks, err)}
 	p.Machine, _ = identity.VirtualMachineNameOf(pod)
 	if identity.RefersToIPAMClaim(pod) {
 		p.IPAMClaims = p.ipamClaimNamesByInterface()

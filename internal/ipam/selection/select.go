@@ -26,6 +26,7 @@ package selection
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -189,13 +190,14 @@ func (in *Input) selectPools() (SelectedPools, error) {
 		return SelectedPools{}, err
 	}
 	named, err := in.findPoolNames()
-	if err != nil && !canProceedWithoutNamedPool(err, choices) {
+	needsNoName := errors.Is(err, ErrNoPoolNamed) && len(choices) > 0 // A static address determines its own pool.
+	if err != nil && !needsNoName {
 		return SelectedPools{}, err
 	}
 	named = in.applyPoolOverrides(named)
-	s := SelectedPools{
-		Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
-	}
+	s := SelectedPools{Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults}
+	position, isKnown := in.interfaceIndex()
+	s.Last = isKnown && in.Decoded.secondaryNetworks.err == nil && position >= len(in.Decoded.secondaryNetworks.value)
 	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
 		s.Unserved = append(s.Unserved, UnservedVersion{4, err})
 	}
@@ -211,7 +213,7 @@ func (in *Input) selectPools() (SelectedPools, error) {
 	return s, nil
 }
 
-// poolNameList holds the pool names from one source, such as an annotation, and a description of that source.
+// poolNameList holds the pool names from one source, such as an annotation.
 type poolNameList struct {
 	source       string
 	ipv4, ipv6   []string
@@ -227,8 +229,7 @@ type poolNameList struct {
 
 func (n *poolNameList) isEmpty() bool { return len(n.ipv4)+len(n.ipv6) == 0 }
 
-// findPoolNames returns the pool names from the first source that has any. The package comment lists the
-// sources in order.
+// findPoolNames returns the pool names from the first source that has any: see the package comment.
 func (in *Input) findPoolNames() (poolNameList, error) {
 	var lastResort poolNameList
 	var passedOver []PoolRefusal
@@ -267,7 +268,6 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 	return poolNameList{}, noPoolNamed
 }
 
-// poolsFromNetworkConfig returns the pools that the network's configuration names.
 func (in *Input) poolsFromNetworkConfig() (poolNameList, error) {
 	return poolNameList{
 		source: "the network (ippools, or default_ipv4_ippool and default_ipv6_ippool)",
@@ -275,83 +275,62 @@ func (in *Input) poolsFromNetworkConfig() (poolNameList, error) {
 	}, nil
 }
 
-// defaultPools returns the default pools of the enabled IP versions, those with the most specific
-// affinity first.
+// defaultPools returns the default pools of the enabled IP versions, the most specific one first.
 func (in *Input) defaultPools() (poolNameList, error) {
-	var pools []*v2beta1.SpiderIPPool
-	for _, pool := range in.Pools.Default() {
-		if in.isIPVersionEnabled(pool.Spec.Family()) {
-			pools = append(pools, pool)
-		}
-	}
+	pools := slices.Clone(in.Pools.Default())
 	slices.SortFunc(pools, func(x, y *v2beta1.SpiderIPPool) int {
-		if c := slices.Compare(affinitySortKey(y), affinitySortKey(x)); c != 0 {
-			return c
-		}
-		return strings.Compare(x.Name, y.Name)
+		return cmp.Or(cmp.Compare(specificity(y), specificity(x)), strings.Compare(x.Name, y.Name))
 	})
 	result := poolNameList{source: "spec.default of the pools", areDefaults: true, isShared: true}
 	for _, pool := range pools {
-		if pool.Spec.Family() == 4 {
+		switch version := pool.Spec.Family(); {
+		case version == 4 && in.EnableIPv4:
 			result.ipv4 = append(result.ipv4, pool.Name)
-		} else {
+		case version == 6 && in.EnableIPv6:
 			result.ipv6 = append(result.ipv6, pool.Name)
 		}
 	}
 	return result, nil
 }
 
-// affinitySortKey returns a key that orders pools by how specific their affinities are. The key has one
-// element for each kind of affinity, beginning with the most specific kind. An element is 1 if the pool sets
-// that affinity, and otherwise 0.
-func affinitySortKey(pool *v2beta1.SpiderIPPool) []int {
+// specificity rates a pool by the limits that it has. Each one outweighs all that follow it.
+func specificity(pool *v2beta1.SpiderIPPool) (rating int) {
 	s := &pool.Spec
-	var set []int
-	for _, bound := range []bool{
+	for _, isLimited := range []bool{
 		s.PodAffinity != nil,
 		len(s.NodeName) > 0, s.NodeAffinity != nil,
 		len(s.NamespaceName) > 0, s.NamespaceAffinity != nil,
 		len(s.MultusName) > 0,
 		isDeclaredRouted(pool), // A pool that does not say so may be for a LAN.
 	} {
-		if bound {
-			set = append(set, 1)
-		} else {
-			set = append(set, 0)
+		rating *= 2
+		if isLimited {
+			rating++
 		}
 	}
-	return set
+	return rating
 }
 
 func (in *Input) isIPVersionEnabled(version int64) bool {
-	switch version {
-	case 4:
-		return in.EnableIPv4
-	case 6:
-		return in.EnableIPv6
-	}
-	return false
+	return version == 4 && in.EnableIPv4 || version == 6 && in.EnableIPv6
 }
 
 // poolsForIPVersion returns the pools for one IP version: the pools that contain the static address if there
 // is one, and otherwise the usable named pools.
-func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
-	for i := range s.Chosen {
-		if s.Chosen[i].ipVersion() == version {
-			pools, err := in.poolsForStaticAddress(&s.Chosen[i], named, namesOfVersion)
-			if err = cmp.Or(err, in.checkPoolsAreMeant(s.Chosen[i].From, pools)); err != nil {
-				return nil, err
-			}
-			return pools, nil
+func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) (pools []*v2beta1.SpiderIPPool, err error) {
+	if i := slices.IndexFunc(s.Chosen, func(c StaticAddress) bool { return IPVersionOf(c.Addr) == version }); i >= 0 {
+		pools, err = in.poolsForStaticAddress(s.Chosen[i], named, namesOfVersion)
+		err = cmp.Or(err, in.checkPoolsAreMeant(s.Chosen[i].From, pools))
+	} else {
+		pools, err = in.filterNamedPools(s, version, namesOfVersion)
+		if isForThisInterface := named.namedByPod && !named.isShared; isForThisInterface {
+			err = cmp.Or(err, in.checkPoolsAreMeant(named.source, pools))
 		}
 	}
-	pools, err := in.filterNamedPools(s, version, namesOfVersion)
-	if isForThisInterface := named.namedByPod && !named.isShared; isForThisInterface {
-		if err := in.checkPoolsAreMeant(named.source, pools); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
-	return pools, err
+	return pools, nil
 }
 
 // filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to
@@ -372,50 +351,13 @@ func (in *Input) filterNamedPools(s *SelectedPools, version int64, named []strin
 		}
 		if reason := in.poolRefusalReason(pool, version); reason != "" {
 			refused = append(refused, PoolRefusal{Pool: pool.Name, Reason: reason})
-			continue
+		} else {
+			fitting = append(fitting, pool)
 		}
-		fitting = append(fitting, pool)
 	}
 	if len(fitting) == 0 {
 		return nil, &NoUsablePoolError{Version: version, From: s.From, Refused: refused}
 	}
 	s.Refused = append(s.Refused, refused...)
 	return fitting, nil
-}
-
-// resolvePoolNames looks up the named pools, in order. A wildcard expands to the matching pools of the IP
-// version, sorted by name. A pool that matches several names is returned once. It is an error to list a name
-// twice, or to name a pool that does not exist.
-func (in *Input) resolvePoolNames(source string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
-	var pools []*v2beta1.SpiderIPPool
-	written := map[string]bool{}
-	taken := map[string]bool{}
-	take := func(pool *v2beta1.SpiderIPPool) {
-		if !taken[pool.Name] {
-			taken[pool.Name] = true
-			pools = append(pools, pool)
-		}
-	}
-	for _, name := range named {
-		if written[name] {
-			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
-		}
-		written[name] = true
-		if hasWildcard(name) {
-			matches, err := in.poolsMatchingPattern(source, version, name)
-			if err != nil {
-				return nil, err
-			}
-			for _, pool := range matches {
-				take(pool)
-			}
-			continue
-		}
-		pool, ok := in.Pools.Get(name)
-		if !ok {
-			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoteName(name))}
-		}
-		take(pool)
-	}
-	return pools, nil
 }

@@ -40,8 +40,6 @@ func OverrideKeptAddresses(pod *Pod, static []StaticAddress) bool {
 	return !pod.isMigratingGuest() && slices.ContainsFunc(static, func(s StaticAddress) bool { return s.Binding })
 }
 
-func (c *StaticAddress) ipVersion() int64 { return IPVersionOf(c.Addr) }
-
 // IPVersionOf returns 4 or 6, as in a pool's spec.ipVersion.
 func IPVersionOf(addr netip.Addr) int64 {
 	if addr.Is4() {
@@ -63,7 +61,7 @@ func (in *Input) Choices() ([]StaticAddress, error) {
 			return nil, err
 		}
 		for _, c := range choices {
-			if !slices.ContainsFunc(all, func(o StaticAddress) bool { return o.ipVersion() == c.ipVersion() }) {
+			if !slices.ContainsFunc(all, func(o StaticAddress) bool { return o.Addr.Is4() == c.Addr.Is4() }) {
 				all = append(all, c)
 			}
 		}
@@ -71,8 +69,6 @@ func (in *Input) Choices() ([]StaticAddress, error) {
 	return all, nil
 }
 
-// addressesFromAnnotation returns the static addresses that the pod's [AddressesAnnotation] sets for the
-// interface.
 func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	from := describePodAnnotation(AddressesAnnotation)
 	byInterface, err := in.Decoded.staticAddresses.value, in.Decoded.staticAddresses.err
@@ -110,10 +106,17 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	return choices, nil
 }
 
+// StaticAddressesByInterface returns the static addresses in [AddressesAnnotation], by interface and in the
+// annotation's order. A plain list has the key [AnyInterface].
+// It validates the annotation as [ParseAddressesAnnotation] does.
+func StaticAddressesByInterface(annotations map[string]string) (map[string][]netip.Addr, error) {
+	return addressesByInterface(annotations, "annotation "+AddressesAnnotation)
+}
+
 // ParseAddressesAnnotation validates [AddressesAnnotation] in the annotations of a pod or pod template, and
 // returns all addresses that it lists.
 func ParseAddressesAnnotation(annotations map[string]string) ([]netip.Addr, error) {
-	byInterface, err := addressesByInterface(annotations, "annotation "+AddressesAnnotation)
+	byInterface, err := StaticAddressesByInterface(annotations)
 	var all []netip.Addr
 	for _, ifname := range slices.Sorted(maps.Keys(byInterface)) {
 		all = append(all, byInterface[ifname]...)
@@ -175,20 +178,18 @@ func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, rea
 	ordinal, ok := identity.Ordinal(pod)
 	ofStatefulSet := ok && identity.IsOfAnyStatefulSet(pod)
 	picksFromList := ok && len(list) > 1
-	if ofStatefulSet || picksFromList {
-		if int(ordinal) >= len(list) {
-			return netip.Addr{}, fmt.Sprintf("ordinal %d needs number %d: add addresses", ordinal, int(ordinal)+1)
-		}
+	switch usesOrdinal := ofStatefulSet || picksFromList; {
+	case usesOrdinal && int(ordinal) >= len(list):
+		return netip.Addr{}, fmt.Sprintf("ordinal %d needs number %d: add addresses", ordinal, int(ordinal)+1)
+	case usesOrdinal:
 		return list[ordinal], ""
-	}
-	if len(list) > 1 {
+	case len(list) > 1:
 		return netip.Addr{}, "only pods whose names end with an ordinal have an order, as those of a StatefulSet do: name one address, or make a pool of these and name that"
 	}
 	return list[0], ""
 }
 
-// parseAddress parses an address. A prefix length is accepted and ignored, because the pool's prefix length
-// applies.
+// parseAddress accepts and ignores a prefix length, because that of the pool applies.
 func parseAddress(text string) (netip.Addr, error) {
 	addr, _, err := spelling.Address(text)
 	if errors.Is(err, spelling.ErrNoAddress) {
@@ -200,9 +201,8 @@ func parseAddress(text string) (netip.Addr, error) {
 	return addr, nil
 }
 
-// addressesFromMultus returns the static addresses under the key "ips" of the interface's network in the
-// Multus annotations. Parse errors are ignored, because Multus rejects such an annotation before it calls
-// IPAM.
+// addressesFromMultus reads the key "ips" of the interface's network in the Multus annotations. Parse errors are
+// ignored, because Multus rejects such an annotation before it calls IPAM.
 func (in *Input) addressesFromMultus() ([]StaticAddress, error) {
 	key, networks := defaultNetworkAnnotation, in.Decoded.defaultNetwork.value
 	if in.Interface != firstInterface {
@@ -239,7 +239,6 @@ func HasRuntimeAddresses(in *Input) bool {
 	return len(ofMultus)+len(in.Addresses) > 0
 }
 
-// addressesFromRuntime returns the static addresses in the runtime's CNI request.
 func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
 	if static := in.Config.Ranges.Static(); len(static) > 0 {
 		return toStaticAddressPerIPVersion(`"addresses" in the network's "ipam"`, static)
@@ -247,12 +246,11 @@ func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
 	return toStaticAddressPerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
 }
 
-// toStaticAddressPerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
-// version.
+// toStaticAddressPerIPVersion returns an error if two addresses have the same IP version.
 func toStaticAddressPerIPVersion(source string, addrs []netip.Addr) ([]StaticAddress, error) {
 	var choices []StaticAddress
 	for _, addr := range addrs {
-		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.ipVersion() == IPVersionOf(addr) }) {
+		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.Addr.Is4() == addr.Is4() }) {
 			return nil, &InputError{Where: source, Reason: fmt.Sprintf(
 				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", IPVersionOf(addr), AddressesAnnotation)}
 		}
@@ -261,15 +259,14 @@ func toStaticAddressPerIPVersion(source string, addrs []netip.Addr) ([]StaticAdd
 	return choices, nil
 }
 
-// poolsForStaticAddress returns the usable pools that contain a static address. If the pod itself names pools
-// for the IP version, only these are searched; otherwise all pools are.
-func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
-	version := c.ipVersion()
+// poolsForStaticAddress returns the usable pools that contain a static address.
+func (in *Input) poolsForStaticAddress(c StaticAddress, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+	version := IPVersionOf(c.Addr)
 	if !in.isIPVersionEnabled(version) {
 		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
 	}
 	fitting, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(pool *v2beta1.SpiderIPPool) bool {
-		return pool.Spec.Has(c.Addr) && in.staticAddressRefusal(pool, c) == ""
+		return pool.Spec.Has(c.Addr) && MayHave(in, New, pool, c.Addr) == ""
 	})
 	if err != nil || len(fitting) > 0 {
 		return fitting, err
@@ -283,10 +280,11 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 	}
 	var with, without []PoolRefusal
 	for _, pool := range all {
-		switch reason, has := in.staticAddressRefusal(pool, c), pool.Spec.Has(c.Addr); {
-		case has && reason != "":
-			with = append(with, PoolRefusal{Pool: pool.Name, Reason: "has it and " + reason})
-		case !has && reason == "":
+		if pool.Spec.Has(c.Addr) {
+			if reason := MayHave(in, New, pool, c.Addr); reason != "" {
+				with = append(with, PoolRefusal{Pool: pool.Name, Reason: "has it and " + reason})
+			}
+		} else if in.poolRefusalReason(pool, version) == "" {
 			without = append(without, PoolRefusal{Pool: pool.Name, Reason: "does not have it"})
 		}
 	}
@@ -301,18 +299,8 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 	return nil, &InputError{Where: c.From, Reason: reason + ": " + cure + ", or choose another address"}
 }
 
-// staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
-// It does not check that the pool contains the address.
-func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *StaticAddress) string {
-	if !pool.Spec.Has(c.Addr) {
-		return in.poolRefusalReason(pool, c.ipVersion())
-	}
-	return MayHave(in, New, pool, c.Addr)
-}
-
-// candidatePoolsForStaticAddress returns the pools to search for a static address, limited to those for which
-// keep returns true. If the pod itself names pools of the IP version, only these are candidates. Otherwise
-// all pools of the version are candidates, and the pools in namesOfVersion come first.
+// candidatePoolsForStaticAddress returns the pools to search for a static address, as far as keep accepts them. These
+// are the pools that the pod itself names for the IP version. Otherwise they are all, with those in namesOfVersion first.
 func (in *Input) candidatePoolsForStaticAddress(named poolNameList, version int64, namesOfVersion []string,
 	keep func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
 	if named.namedByPod && len(namesOfVersion) > 0 {
@@ -330,10 +318,4 @@ func (in *Input) candidatePoolsForStaticAddress(named poolNameList, version int6
 		return cmp.Or(cmp.Compare(place(x), place(y)), strings.Compare(x.Name, y.Name))
 	})
 	return all, nil
-}
-
-// canProceedWithoutNamedPool reports whether err is an [ErrNoPoolNamed] that can be ignored, because a static
-// address determines its own pool.
-func canProceedWithoutNamedPool(err error, choices []StaticAddress) bool {
-	return errors.Is(err, ErrNoPoolNamed) && len(choices) > 0
 }

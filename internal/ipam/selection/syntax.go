@@ -2,7 +2,6 @@ package selection
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -12,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // maxInterfaceName is the longest name that Linux gives an interface.
@@ -66,6 +64,10 @@ func (n multusNetwork) faultForMultus(isJSON bool) string {
 		_, errPrefix := netip.ParsePrefix(text)
 		return errAddr == nil || errPrefix == nil
 	}
+	isEmptyOrMAC := func(text string) bool {
+		_, err := net.ParseMAC(text)
+		return text == "" || err == nil
+	}
 	var mac string
 	var gateways []net.IP
 	switch {
@@ -85,20 +87,4 @@ func (n multusNetwork) faultForMultus(isJSON bool) string {
 		return `has an invalid mac: want one like "02:00:0a:06:00:0b"`
 	}
 	return ""
-}
-
-func isEmptyOrMAC(text string) bool {
-	_, err := net.ParseMAC(text)
-	return text == "" || err == nil
-}
-
-// adviseOnTemplate extends an error in the annotations of a StatefulSet's pod that exists. Kubernetes does not replace a
-// pod that has never been ready, so a corrected template alone changes nothing.
-func (in *Input) adviseOnTemplate(err error) error {
-	wrong, ok := errors.AsType[*InputError](err)
-	_, isOnWrongNode := errors.AsType[*WrongNodeError](err)
-	if !ok || isOnWrongNode || in.Pod.UID == "" || !strings.HasSuffix(wrong.Where, " of the pod") || !identity.IsOfAnyStatefulSet(in.Pod) {
-		return err
-	}
-	return fmt.Errorf("%w. If you correct the StatefulSet, also delete this pod, which keeps its annotations", err)
 }
