@@ -39,14 +39,18 @@ func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 	for _, i := range first {
 		found.add(f.judgeNodes(ctx, w, i)...)
 		for _, version := range []int64{4, 6} {
-			isForAll := func(s selection.StaticAddress) bool {
-				return slices.ContainsFunc(last, func(other *Interface) bool { return slices.Contains(other.Selected.Chosen, s) })
-			}
-			switch n := slices.IndexFunc(i.Selected.Chosen, func(s selection.StaticAddress) bool { return selection.IPVersionOf(s.Addr) == version }); {
+			static := i.Selected.Chosen
+			switch n := slices.IndexFunc(static, func(s selection.StaticAddress) bool { return selection.IPVersionOf(s.Addr) == version }); {
 			case n < 0:
 				found.add(w.judgePools(i, i.Selected.Of(version))...)
-			case isForAll(i.Selected.Chosen[n]):
-				found.add(w.judgeStaticAddress(i, i.Selected.Chosen[n].Addr)...)
+			case !slices.ContainsFunc(last, func(other *Interface) bool { return slices.Contains(other.Selected.Chosen, static[n]) }):
+				// Each pod asks for another address.
+			case w.Replicas > 1:
+				same := w.SameAddress(w.Replicas, static[n].Addr)
+				same.Interface = i.Input.Interface
+				found.add(same)
+			case w.Surges:
+				found.add(w.updateHangs(i, "its pods ask for "+static[n].Addr.String(), ""))
 			}
 		}
 	}
@@ -66,19 +70,6 @@ func (f *Facts) judgeNodes(ctx context.Context, w *Workload, i *Interface) []Fin
 		if there := f.Foresee(i.Input.Decoded, i.Input.Interface, node); there.Err != nil {
 			return []Finding{there.refusal()}
 		}
-	}
-	return nil
-}
-
-// judgeStaticAddress judges an address that all pods of the workload ask for.
-func (w *Workload) judgeStaticAddress(i *Interface, addr netip.Addr) []Finding {
-	switch {
-	case w.Replicas > 1:
-		f := w.SameAddress(w.Replicas, addr)
-		f.Interface = i.Input.Interface
-		return []Finding{f}
-	case w.Surges:
-		return []Finding{w.updateHangs(i, "its pods ask for "+addr.String(), "")}
 	}
 	return nil
 }

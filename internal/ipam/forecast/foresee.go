@@ -60,21 +60,18 @@ func (f *Facts) Foresee(pod *selection.Pod, ifname string, node *corev1.Node) *I
 	} else if i.Selected, i.Err = selection.SelectByVersion(i.Input); len(i.Selected.Unserved) > 0 {
 		i.Err = i.Selected.Unserved[0].Err
 	}
-	final := cmp.Or(i.Network.fault(), errClaim)
-	i.Err, i.IsFinal = cmp.Or(final, i.Err), final != nil
-	return i
-}
-
-// fault returns why no pod can be attached to the network, or nil.
-func (n *Network) fault() error {
-	switch {
+	switch n := &i.Network; {
 	case n.Missing:
 		namespace, name, _ := strings.Cut(n.Name, "/")
-		return MissingNetwork(namespace, name)
+		i.Err = MissingNetwork(namespace, name)
 	case n.Invalid != "":
-		return errors.New("network " + cmp.Or(n.Name, "of the nodes") + ": " + n.Invalid)
+		i.Err = errors.New("network " + cmp.Or(n.Name, "of the nodes") + ": " + n.Invalid)
+	case errClaim != nil:
+		i.Err = errClaim
+	default:
+		i.IsFinal = false
 	}
-	return nil
+	return i
 }
 
 // AttachmentOf returns what the plugin will send for an interface, and the interface's IPAMClaim. The error is that of

@@ -39,7 +39,6 @@ func (n *Network) KeepsRoutesApart() bool { return n.HasPlugin("sbr", "vrf", Qui
 // QuietPlugin configures interfaces on bridges, and gives the routes of a secondary one a higher metric.
 const QuietPlugin = "holdfast-quiet"
 
-// linksOf returns the links that the interfaces of a pod are going to be.
 func linksOf(all []*Interface) (links []Link) {
 	for n, i := range all {
 		network, pod := &i.Network, i.Input.Decoded

@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // PodSource holds the fields that decide which pods a workload makes, whatever its kind.
@@ -54,13 +56,10 @@ func SourceOf(value metav1.Object) (PodSource, bool) {
 		return source, true
 	case *appsv1.StatefulSet:
 		source := scaled(&v.Spec.Template, v.Spec.Replicas, v.Spec.Selector)
-		if v.Spec.Ordinals != nil {
-			source.FirstOrdinal = v.Spec.Ordinals.Start
-		}
+		source.FirstOrdinal, source.revision = identity.StatefulSetOrdinalsOf(v).Start, v.Status.UpdateRevision
 		if update := v.Spec.UpdateStrategy.RollingUpdate; update != nil && update.Partition != nil {
 			source.partition = *update.Partition
 		}
-		source.revision = v.Status.UpdateRevision
 		return source, true
 	case *batchv1.Job:
 		source := sourceOfJob(&v.Spec, "spec.parallelism")

@@ -189,19 +189,14 @@ func (r *Range) spanIn(subnet netip.Prefix) netipx.IPRange {
 // CheckVersions returns a *types.Error if a range asks for an IP version that the interface lacks.
 func (rs Ranges) CheckVersions(has4, has6 bool) error {
 	for _, r := range rs {
-		lacks4, lacks6 := r.Subnet.Addr().Is4() && !has4, r.Subnet.Addr().Is6() && !has6
-		if lacks4 || lacks6 {
-			return missingVersionError(&r)
+		version, has := 6, has6
+		if r.Subnet.Addr().Is4() {
+			version, has = 4, has4
+		}
+		if r.Subnet.Addr().IsValid() && !has {
+			return Error(fmt.Sprintf("%s asks for an IPv%d address, but the interface has no pool for it", r.String(), version), fmt.Sprintf(
+				"create a pool with this range, name it in default_ipv%d_ippool, and check the chart's value ipam.enableIPv%[1]d; or remove the range", version))
 		}
 	}
 	return nil
-}
-
-func missingVersionError(r *Range) error {
-	version := 6
-	if r.Subnet.Addr().Is4() {
-		version = 4
-	}
-	return Error(fmt.Sprintf("%s asks for an IPv%d address, but the interface has no pool for it", r, version), fmt.Sprintf(
-		"create a pool with this range, name it in default_ipv%d_ippool, and check the chart's value ipam.enableIPv%[1]d; or remove the range", version))
 }
