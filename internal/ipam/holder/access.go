@@ -29,7 +29,7 @@ func NamespaceMayUse(pools []*v2beta1.SpiderIPPool, namespace string, labels map
 // PoolsContaining returns the pools that have an address.
 func PoolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching []*v2beta1.SpiderIPPool) {
 	for _, p := range pools {
-		if subnet, err := p.Spec.Prefix(); err == nil && subnet.Contains(addr) && p.Spec.Has(addr) {
+		if p.Spec.Has(addr) {
 			matching = append(matching, p)
 		}
 	}
@@ -37,7 +37,7 @@ func PoolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching [
 }
 
 // NamespaceAccessChecker checks whether a namespace may use an address, in a program that has no cache of
-// namespaces. An Access serves one task, because it never refreshes what it has read. It fetches each
+// namespaces. It serves one task, because it never refreshes what it has read. It fetches each
 // namespace once, and only if a pool selects namespaces by their labels.
 type NamespaceAccessChecker struct {
 	Cluster *cluster.Client
@@ -67,31 +67,25 @@ func (a *NamespaceAccessChecker) NamespaceMayUse(ctx context.Context, namespace 
 
 // LabelsFor returns the labels of a namespace. It may return nil if none of the pools selects by them.
 func (a *NamespaceAccessChecker) LabelsFor(ctx context.Context, namespace string, pools []*v2beta1.SpiderIPPool) (map[string]string, error) {
-	selects := func(p *v2beta1.SpiderIPPool) bool {
-		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
+	if labels, known := a.labels[namespace]; known || !slices.ContainsFunc(pools, SelectsNamespacesByLabels) {
+		return labels, nil
 	}
-	if _, known := a.labels[namespace]; !known && slices.ContainsFunc(pools, selects) {
-		if err := a.fetchNamespaceLabels(ctx, namespace); err != nil {
-			return nil, fmt.Errorf("read namespace %s: %w", namespace, err)
-		}
-	}
-	return a.labels[namespace], nil
-}
-
-// fetchNamespaceLabels fetches the labels of a namespace. It falls back from get to list, because RBAC allows the
-// controller to get namespaces, but allows agents only to list them.
-func (a *NamespaceAccessChecker) fetchNamespaceLabels(ctx context.Context, name string) error {
 	namespaces := a.Cluster.Kube().Namespaces()
-	stored, err := namespaces.Get(ctx, name, metav1.GetOptions{})
-	if apierrors.IsForbidden(err) {
-		err = kube.ForEachListed(ctx, namespaces.List, metav1.SingleObject(metav1.ObjectMeta{Name: name}), func(n *corev1.Namespace) { stored = n })
+	stored, err := namespaces.Get(ctx, namespace, metav1.GetOptions{})
+	if apierrors.IsForbidden(err) { // RBAC allows the controller to get namespaces, but allows agents only to list them.
+		err = kube.ForEachListed(ctx, namespaces.List, metav1.SingleObject(metav1.ObjectMeta{Name: namespace}), func(n *corev1.Namespace) { stored = n })
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		return err
+		return nil, fmt.Errorf("read namespace %s: %w", namespace, err)
 	}
 	if a.labels == nil {
 		a.labels = map[string]map[string]string{}
 	}
-	a.labels[name] = stored.Labels
-	return nil
+	a.labels[namespace] = stored.Labels
+	return stored.Labels, nil
+}
+
+// SelectsNamespacesByLabels reports whether the labels of a namespace decide whether the pool serves it.
+func SelectsNamespacesByLabels(pool *v2beta1.SpiderIPPool) bool {
+	return pool.Spec.NamespaceAffinity != nil && len(pool.Spec.NamespaceName) == 0
 }

@@ -56,6 +56,29 @@ func (e *Evidence) IsParked() bool {
 	return (&lease.EndpointAddress{Interface: e.Holder.Interface}).Parked()
 }
 
+// IsConfirmedBy reports whether the block of an address agrees with the evidence from a SpiderEndpoint. An
+// endpoint alone may be out of date, or may have taken the address over from a request or from another holder
+// of its name. The zero Block confirms nothing.
+//
+// A block does not show which pod of a node has an unpinned address. That node's agent removes such an address
+// from the endpoint when the pod loses it.
+func (e *Evidence) IsConfirmedBy(b *lease.Block) bool {
+	if !b.Prefix().Contains(e.Addr) {
+		return false
+	}
+	pin, _ := b.PinAt(e.Addr)
+	lessee, leased := b.LesseeOf(e.Addr)
+	switch pinned := pin.Holder(); {
+	case pinned.OutlivesPod(): // A pod that a StatefulSet has just adopted has its pin before its endpoint says so.
+		return pinned.Key() == e.HolderName() && pinned.ObjectKind == e.Holder.ObjectKind
+	case !leased: // On a leased address, such a pin may be that of a pod which only waits for it.
+		return pinned.Kind == lease.HolderPod && pinned.Key() == e.HolderName()
+	case pinned.EndsWithLease():
+		return false
+	}
+	return !e.Holder.OutlivesPod() && lessee.Name == e.Node
+}
+
 // CompareCredibility orders the evidence for one address. The first in this order holds the address:
 //
 //  1. A pinned address belongs to the holder in its pin.
@@ -83,14 +106,6 @@ func compareFalseFirst(x, y bool) int {
 	return 1
 }
 
-// evidenceFromPin converts a pin into Evidence. An IPAMClaim only reserves its address, so its pin is ranked
-// below a pod that uses the address.
-func evidenceFromPin(p lease.Pin) Evidence {
-	h := p.Holder()
-	waits := h.Kind == lease.HolderIPAMClaim
-	return Evidence{Addr: p.Addr, Holder: h, Pinned: !waits, PodEnded: waits}
-}
-
 // EvidenceFromEndpoint returns one Evidence for each address of a SpiderEndpoint. Each names the endpoint's pod or
 // virtual machine as the holder. An endpoint that awaits its first pod is a request, and no evidence.
 func EvidenceFromEndpoint(e *lease.Endpoint) []Evidence {
@@ -99,15 +114,13 @@ func EvidenceFromEndpoint(e *lease.Endpoint) []Evidence {
 	}
 	all := make([]Evidence, 0, len(e.Addresses))
 	for _, a := range e.Addresses {
+		detail, _ := cluster.DecodeAddressConfig(a.Detail) // An error comes with the zero value.
 		evidence := Evidence{
 			Addr: a.Addr, Holder: identity.OfEndpoint(e, a.Interface).Holder(), PodUID: e.PodUID, Node: e.Node, Version: e.Version,
-			Detail: a.Detail, Retained: e.RetainedAfter != "" || e.EndsWith != lease.Reference{},
+			Detail: a.Detail, Pool: detail.Pool, Retained: e.RetainedAfter != "" || e.EndsWith != lease.Reference{},
 		}
 		if !e.Sticky {
 			evidence.Holder.Kind = lease.HolderPod
-		}
-		if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
-			evidence.Pool = detail.Pool
 		}
 		all = append(all, evidence)
 	}

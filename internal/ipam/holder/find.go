@@ -1,6 +1,9 @@
 package holder
 
 import (
+	"cmp"
+	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -64,33 +67,29 @@ func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
 
 func (p *EvidencePolicy) addBlock(t *EvidenceByAddress, b *ipblock.Object, endpointOf func(lease.Holder) *Endpoint) {
 	if b.Err != nil && p.invalidBlocks {
-		p.addInvalidBlock(t, b.Name)
+		prefix := b.Prefix()
+		for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
+			if p.scope.contains(addr) {
+				t.add(Evidence{Addr: addr, Unknown: "IPBlock " + b.Name + " is invalid", Pinned: true})
+			}
+		}
 	}
 	for _, pin := range b.Block.Pins {
-		e := evidenceFromPin(pin)
-		if !p.scope.contains(e.Addr) || !slices.Contains(p.pins, e.Holder.Kind) {
+		h := pin.Holder()
+		if !p.scope.contains(pin.Addr) || !slices.Contains(p.pins, h.Kind) {
 			continue
 		}
-		if _, leased := b.Block.LesseeOf(e.Addr); leased && e.Holder.Kind == lease.HolderPod && p.endpointsReplacePins {
-			e.Pinned, e.PodEnded = false, true // The pod may only wait for the address, so one that uses it comes first.
-		}
+		// An IPAMClaim only reserves its address, and a pod may only wait for a leased one. So a pod that uses the
+		// address comes first.
+		_, leased := b.Block.LesseeOf(pin.Addr)
+		waits := h.Kind == lease.HolderIPAMClaim || h.Kind == lease.HolderPod && leased && p.endpointsReplacePins
+		e := Evidence{Addr: pin.Addr, Holder: h, Pinned: !waits, PodEnded: waits}
 		var endpoint *Endpoint
 		if endpointOf != nil {
-			endpoint = endpointOf(e.Holder)
+			endpoint = endpointOf(h)
 		}
 		if p.acceptsPin(&e, endpoint) {
 			t.add(e)
-		}
-	}
-}
-
-// addInvalidBlock records each address of an undecodable IPBlock as in use by an unknown holder. The
-// addresses follow from the block's name, so nothing is recorded if the name is invalid too.
-func (p *EvidencePolicy) addInvalidBlock(t *EvidenceByAddress, name string) {
-	prefix, _ := lease.ParseName(name)
-	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
-		if p.scope.contains(addr) {
-			t.add(Evidence{Addr: addr, Unknown: "IPBlock " + name + " is invalid", Pinned: true})
 		}
 	}
 }
@@ -129,16 +128,11 @@ func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, b
 		if !keeps {
 			e.Holder.Kind, e.Holder.ObjectKind = lease.HolderPod, ""
 		}
-		overruled := p.pinsReplaceEndpoints && t.isPinned(e.Addr)
+		overruled := p.pinsReplaceEndpoints && slices.ContainsFunc(t.byAddr[e.Addr], func(other Evidence) bool { return other.Pinned })
 		if !overruled && p.acceptsEndpointAddress(&e) {
 			t.add(e)
 		}
 	}
-}
-
-func (t *EvidenceByAddress) isPinned(addr netip.Addr) bool {
-	best, _ := t.Holder(addr)
-	return best.Pinned
 }
 
 // acceptsEndpointAddress reports whether an address in a SpiderEndpoint counts as in use in the policy's pool.
@@ -166,4 +160,84 @@ func addressesOutlivePod(e *lease.Endpoint, rules identity.AddressKeepingRules) 
 	_, _, ofStatefulSet := identity.SplitStatefulSetPodName(e.Pod)
 	ownedOrOrphaned := e.OwnerKind == "StatefulSet" || e.OwnerKind == identity.OwnerKindOfBarePod
 	return rules.StatefulSets && ownedOrOrphaned && ofStatefulSet
+}
+
+// EvidenceByAddress is the result of [Find]. For each address, it has one Evidence for every pod or other
+// holder that appears to have the address.
+type EvidenceByAddress struct{ byAddr map[netip.Addr][]Evidence }
+
+// add records that a holder has an address, or merges e into what the table has about that holder.
+func (t *EvidenceByAddress) add(e Evidence) {
+	if t.byAddr == nil {
+		t.byAddr = map[netip.Addr][]Evidence{}
+	}
+	known := t.byAddr[e.Addr]
+	if i := slices.IndexFunc(known, e.hasSameHolder); i >= 0 {
+		known[i].merge(&e)
+	} else {
+		t.byAddr[e.Addr] = append(known, e)
+	}
+}
+
+// addOfNextPod is add for a table that has only pins and other pods so far. Only the pin, which comes first, can
+// have the same holder. The others are not searched, because any number of pods can name one address.
+func (t *EvidenceByAddress) addOfNextPod(e Evidence) {
+	if known := t.byAddr[e.Addr]; len(known) > 0 && !e.hasSameHolder(known[0]) {
+		t.byAddr[e.Addr] = append(known, e)
+	} else {
+		t.add(e)
+	}
+}
+
+// hasSameHolder also compares pod UIDs, because a virtual machine and its pod have different names.
+func (e *Evidence) hasSameHolder(other Evidence) bool {
+	samePod := e.PodUID != "" && e.PodUID == other.PodUID
+	return samePod || e.HolderName() == other.HolderName()
+}
+
+// merge adds the facts in other to e. Both must be about the same holder. If e names a single pod, and other
+// names a holder that outlives the pod, such as its virtual machine, the latter is kept.
+func (e *Evidence) merge(other *Evidence) {
+	if !e.Holder.OutlivesPod() && other.Holder.OutlivesPod() {
+		e.Holder = other.Holder
+	}
+	if lease.Newer(other.Version, e.Version) {
+		e.Detail, e.Pool, e.Version = other.Detail, other.Pool, other.Version
+	}
+	e.PodUID, e.Node = cmp.Or(e.PodUID, other.PodUID), cmp.Or(e.Node, other.Node)
+	e.Retained, e.Pinned, e.InStatus = e.Retained || other.Retained, e.Pinned || other.Pinned, e.InStatus || other.InStatus
+	e.Unverified = e.Unverified && other.Unverified
+	e.PodEnded = e.PodEnded && other.PodEnded // The pod that has ended may be an earlier pod of the same name.
+}
+
+// Holder returns the most credible holder of an address, as ranked by [CompareCredibility]. ok is false if
+// the table has no holder for the address.
+func (t *EvidenceByAddress) Holder(addr netip.Addr) (best Evidence, ok bool) {
+	if len(t.byAddr[addr]) == 0 {
+		return best, false
+	}
+	return slices.MinFunc(t.byAddr[addr], CompareCredibility), true
+}
+
+// RankedHolders returns all apparent holders of an address, the most credible first (see [CompareCredibility]).
+func (t *EvidenceByAddress) RankedHolders(addr netip.Addr) []Evidence {
+	return slices.SortedFunc(slices.Values(t.byAddr[addr]), CompareCredibility)
+}
+
+// Holders yields each address with its most credible holder (see [CompareCredibility]), in the order of the
+// addresses.
+func (t *EvidenceByAddress) Holders() iter.Seq2[netip.Addr, Evidence] {
+	return func(yield func(netip.Addr, Evidence) bool) {
+		for _, addr := range slices.SortedFunc(maps.Keys(t.byAddr), netip.Addr.Compare) {
+			if best, _ := t.Holder(addr); !yield(addr, best) {
+				return
+			}
+		}
+	}
+}
+
+// IsHeldBy reports whether the most credible holder of an address is the pod or virtual machine that h names.
+func (t *EvidenceByAddress) IsHeldBy(addr netip.Addr, h lease.Holder) bool {
+	best, ok := t.Holder(addr)
+	return ok && best.HolderName() == h.Key() && best.Holder.ObjectKind == h.ObjectKind
 }

@@ -54,14 +54,18 @@ func (j *JournalRebuilder) AddPod(pod *corev1.Pod, id identity.Identity, e *leas
 		c := &of[i]
 		c.matchOwnerToPin(pod, j.Blocks)
 		c.entry.Moved = cluster.WouldRecreateSandbox(pod) && j.hasMigrationTakenLease(&c.entry)
-		if c.mayBeCopied(pod) {
+		// A pod from a backup, or from the manifest of another pod, carries that pod's network-status annotation until
+		// its own first sandbox is complete.
+		if mayBeCopied := c.evidence.Unverified && !c.entry.Sticky && !cluster.HadSandbox(pod); mayBeCopied {
 			// The pod may have a sandbox that its kubelet has not reported yet, so the address stays assigned.
 			// But a pod that runs with it goes first, and only an ADD that asks for this very address gets it.
 			c.evidence.InStatus, c.entry.Detail = false, nil
 		}
 	}
 	of = slices.DeleteFunc(of, func(c journalEntryCandidate) bool {
-		isOfThisNode := j.isLeased(c.entry.Addr) || c.entry.Moved
+		isOfThisNode := c.entry.Moved || slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
+			return b.Prefix().Contains(c.entry.Addr) && b.LeasedTo(j.Node.UID).Has(lease.Offset(c.entry.Addr))
+		})
 		return !isOfThisNode || !EntryAgreesWithPins(&c.entry, j.Blocks)
 	})
 	demoteEarlierSandboxAddresses(of)
@@ -99,13 +103,6 @@ func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
 	return entries
 }
 
-// isLeased reports whether the node leases an address in one of the blocks.
-func (j *JournalRebuilder) isLeased(addr netip.Addr) bool {
-	return slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
-		return b.Prefix().Contains(addr) && b.LeasedTo(j.Node.UID).Has(lease.Offset(addr))
-	})
-}
-
 // hasMigrationTakenLease reports whether the pin of an address records the entry's pod, although the lease has left
 // the pod's node. The node needs the entry to take the lease back if the migration fails.
 func (j *JournalRebuilder) hasMigrationTakenLease(e *lease.Entry) bool {
@@ -116,8 +113,6 @@ func (j *JournalRebuilder) hasMigrationTakenLease(e *lease.Entry) bool {
 	})
 }
 
-// entryCandidatesForPod returns a possible journal entry for each address that a pod's SpiderEndpoint or
-// status lists.
 func (j *JournalRebuilder) entryCandidatesForPod(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []journalEntryCandidate) {
 	status := cluster.ReportedAddresses(pod)
 	_, noSandbox := cluster.NeedsNewSandbox(pod) // The status then lists the last sandbox's addresses.
@@ -153,21 +148,13 @@ func (j *JournalRebuilder) entryCandidatesForPod(pod *corev1.Pod, id identity.Id
 	return all
 }
 
-// trustsAnnotationAddress reports whether to believe an address that only the pod's network-status annotation
-// lists. A tenant can write that annotation. A mirror pod that never had a sandbox is not believed, because
-// it may be a forgery.
+// trustsAnnotationAddress reports whether to believe an address that only the pod's network-status annotation lists.
 func (j *JournalRebuilder) trustsAnnotationAddress(pod *corev1.Pod, ifname string, addr netip.Addr) bool {
 	mayBeForged := identity.IsMirrorPod(pod) && !cluster.HadSandbox(pod)
 	if mayBeForged || !lease.IsInterface(ifname) {
 		return false
 	}
 	return j.NamespaceMayUse == nil || j.NamespaceMayUse(pod.Namespace, addr)
-}
-
-// mayBeCopied reports whether the pod may never have had the address. A pod from a backup, or from the manifest
-// of another pod, carries that pod's network-status annotation until its own first sandbox is complete.
-func (c *journalEntryCandidate) mayBeCopied(pod *corev1.Pod) bool {
-	return c.evidence.Unverified && !c.entry.Sticky && !cluster.HadSandbox(pod)
 }
 
 // demoteEarlierSandboxAddresses handles an interface with two addresses of one IP family, one of them from an

@@ -126,6 +126,4 @@ func PolicyForConfirmedHolders() EvidencePolicy {
 }
 
 // PolicyForInventory returns the policy with which kubectl holdfast describes an address that no journal has.
-func PolicyForInventory() EvidencePolicy {
-	return EvidencePolicy{pins: append(PolicyForPoolStatus(PoolScope{}).pins, lease.HolderExternalHost, lease.HolderNode)}
-}
+func PolicyForInventory() EvidencePolicy { return PolicyForSubnetPlan() }

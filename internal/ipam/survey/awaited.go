@@ -21,6 +21,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+// Request is what an endpoint from an export or a backup asks for.
+type Request struct {
+	lease.PinRequest
+	// OwnerKind is the kind of the workload that the holder belongs to.
+	OwnerKind string
+}
+
 // RequestsOfEndpoint returns what an endpoint requests while it awaits its first pod, apart from what was refused.
 func RequestsOfEndpoint(e *lease.Endpoint) (requests []Request) {
 	if !cluster.AwaitsFirstPod(e) {
@@ -125,9 +132,4 @@ func addAwaitedAddresses(found map[netip.Addr]holder.Evidence, requests []Reques
 			found[r.Addr] = holder.Evidence{Addr: r.Addr, Holder: r.Holder}
 		}
 	}
-}
-
-// isAwaited reports whether evidence comes from [addAwaitedAddresses]: it names no pod and no node.
-func isAwaited(e *holder.Evidence) bool {
-	return e.Holder.OutlivesPod() && e.PodUID == "" && e.Node == ""
 }

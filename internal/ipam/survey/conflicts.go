@@ -160,7 +160,7 @@ func PoolsAround(pools []*v2beta1.SpiderIPPool, addr netip.Addr) []*v2beta1.Spid
 func isAnyForNamespace(pools []*v2beta1.SpiderIPPool, namespace string, labelsOf func(string) map[string]string) bool {
 	return slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool {
 		var labels map[string]string
-		if p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0 {
+		if holder.SelectsNamespacesByLabels(p) {
 			labels = labelsOf(namespace)
 		}
 		return selection.IsForNamespace(p, namespace, labels)
@@ -181,6 +181,9 @@ func NamesConflicts(pool *v2beta1.SpiderIPPool) bool {
 }
 
 func describeConflicts(conflicts []Conflict) string {
+	if len(conflicts) == 0 {
+		return ""
+	}
 	var texts []string
 	for i := range conflicts {
 		texts = append(texts, conflicts[i].String())
@@ -188,9 +191,6 @@ func describeConflicts(conflicts []Conflict) string {
 	text := strings.Join(texts, "; ")
 	if len(text) > maxConflictBytes {
 		text = text[:strings.LastIndexAny(text[:maxConflictBytes], ",;")] + ", and more: kubectl holdfast check names all"
-	}
-	if text == "" {
-		return ""
 	}
 	return conflictsIntroduction + text
 }

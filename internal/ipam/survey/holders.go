@@ -60,7 +60,6 @@ func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lea
 	return s
 }
 
-// namespaceMayUseFunc reports whether the pods of a namespace are allowed to use an address.
 type namespaceMayUseFunc = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
 // holdersInPool returns who uses each occupied address of a pool. foreign holds the allocations that another

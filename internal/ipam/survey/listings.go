@@ -90,7 +90,6 @@ func (l *listings) newerThan(ctx context.Context, seen time.Time, list func(cont
 	return taken, nil
 }
 
-// forget drops the last listing.
 func (l *listings) forget() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +115,6 @@ func (l *listings) takeTurn(ctx context.Context) error {
 	return nil
 }
 
-// endTurn releases the semaphore, and wakes those who wait for that.
 func (l *listings) endTurn() {
 	l.mu.Lock()
 	waiting := l.waiting

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxParallelBlockWrites is how many blocks are written at a time.
 const maxParallelBlockWrites = 8
 
 // usedAddressPinner pins each address that is already in use to its pod or virtual machine, so that no node
@@ -30,7 +29,6 @@ type usedAddressPinner struct {
 	onNode bool
 }
 
-// errPinnedToOtherHolder is returned if an agent would have to replace a pin, which only the controller may do.
 var errPinnedToOtherHolder = errors.New("an address in use is kept for an IPAMClaim or another pod, and only the controller can change that")
 
 func (p *usedAddressPinner) pinAllUsedAddresses(ctx context.Context, c lease.Cluster) error {
@@ -53,11 +51,8 @@ func (p *usedAddressPinner) pinAllUsedAddresses(ctx context.Context, c lease.Clu
 	return group.Wait()
 }
 
-// pinInBlock pins each of addrs to the pod or virtual machine that uses it. It skips the addresses that the
-// pod's own node leases, because that node's agent has assigned them. It reports whether it has changed the
-// block.
-//
-// In an agent, every leased address is skipped.
+// pinInBlock pins each of addrs to its holder. It skips the addresses that the pod's own node leases, because that
+// node's agent has assigned them.
 func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
 	for _, addr := range addrs {
 		h := p.holders[addr]
@@ -83,19 +78,33 @@ func (p *usedAddressPinner) isOwnIPAMClaim(h *holder.Evidence, pinned lease.Hold
 	return pinned.Kind == lease.HolderIPAMClaim && pinned.Namespace == h.Holder.Namespace && mayOwn && h.Holder.Kind != lease.HolderSeveralPods
 }
 
-// describeHolders returns a message with the number of addresses in use and their first few holders.
+// RequestOfEvidence returns the request to pin an address to the holder that appears to have it.
+func RequestOfEvidence(e *holder.Evidence) lease.PinRequest {
+	r := lease.PinRequest{Addr: e.Addr, Holder: e.Holder, Rank: lease.RankUsed}
+	isAwaited := e.Holder.OutlivesPod() && e.PodUID == "" && e.Node == "" // It comes from [addAwaitedAddresses].
+	switch {
+	case e.Holder.Kind == lease.HolderSeveralPods, e.InStatus && !e.Unverified:
+		r.Rank = lease.RankReported
+	case isAwaited, e.Unverified && !e.InStatus: // The annotation of a pod that does not run may be from a backup.
+		r.Rank = lease.RankWanted
+	}
+	if e.Unverified {
+		r.PodUID = e.PodUID
+	}
+	return r
+}
+
 func describeHolders(holders map[netip.Addr]holder.Evidence) string {
 	const shown = 3
 	if len(holders) == 0 {
 		return "no pod had an address of this pool before its first use"
 	}
 	var texts []string
-	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
-		if len(texts) == shown {
-			texts = append(texts, "and others")
-			break
-		}
+	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare)[:min(len(holders), shown)] {
 		texts = append(texts, fmt.Sprintf("%s by %s", addr, holders[addr].Holder.Key()))
+	}
+	if len(holders) > shown {
+		texts = append(texts, "and others")
 	}
 	return fmt.Sprintf("%d addresses were in use before the pool's first use: %s", len(holders), strings.Join(texts, ", "))
 }

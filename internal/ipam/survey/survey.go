@@ -26,8 +26,8 @@ import (
 type Surveyor struct {
 	cluster *cluster.Client
 	rules   identity.AddressKeepingRules
-	// pinUnleasedOnly is set if the Surveyor pins only addresses that no node leases.
-	pinUnleasedOnly bool
+	// onNode is set in a node's agent: see [NewOnNode].
+	onNode bool
 
 	listings *listings
 
@@ -38,8 +38,7 @@ type Surveyor struct {
 	expected map[string]v2beta1.Ranges
 }
 
-// surveyedPoolSummary records which generation of a pool was searched for addresses in use, and summarizes
-// what was found.
+// surveyedPoolSummary says what the survey of one generation of a pool has found.
 type surveyedPoolSummary struct {
 	uid        types.UID
 	generation int64
@@ -62,7 +61,7 @@ func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 // first. If other pods have obtained any of them since, the controller's next survey pins them.
 func NewOnNode(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 	s := New(c, rules)
-	s.pinUnleasedOnly, s.listings.patience = true, time.Hour // An ADD has nothing else to do, and its own deadline.
+	s.onNode, s.listings.patience = true, time.Hour // An ADD has nothing else to do, and its own deadline.
 	return s
 }
 
@@ -108,7 +107,6 @@ func (s *Surveyor) UsedAddressSummary(pool *v2beta1.SpiderIPPool) (summary strin
 	return r.summary + describeConflicts(r.conflicts), ok
 }
 
-// resultOf returns this Surveyor's result for the current generation of a pool.
 func (s *Surveyor) resultOf(pool *v2beta1.SpiderIPPool) (_ surveyedPoolSummary, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,12 +154,12 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 		requests, err = survey.allowedRequests(ctx, addrs, &access)
 	}
 	var conflicts []Conflict
-	if err == nil && !s.pinUnleasedOnly { // Only the controller writes conditions.
+	if err == nil && !s.onNode { // Only the controller writes conditions.
 		conflicts, err = survey.users.conflictsOfPool(ctx, pool, nodes, &access)
 	}
 	if err == nil {
 		addAwaitedAddresses(holders, requests)
-		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAllUsedAddresses(ctx, s.cluster)
+		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.onNode}).pinAllUsedAddresses(ctx, s.cluster)
 	}
 	if err != nil {
 		s.listings.forget() // The retry takes a new survey, in which the cause may be gone.
@@ -173,7 +171,6 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 	return nil
 }
 
-// runSurvey lists all pods and endpoints, and builds a survey from them.
 func (s *Surveyor) runSurvey(ctx context.Context) (*AddressUsageSnapshot, error) {
 	began := time.Now()
 	pods, endpoints, err := s.listPodsAndEndpoints(ctx, metav1.NamespaceAll)
