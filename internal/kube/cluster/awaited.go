@@ -42,13 +42,6 @@ func backupOfStatus(status *v2beta1.EndpointStatus, sticky bool) *v2beta1.Endpoi
 	return &v2beta1.EndpointAddresses{OwnerKind: status.OwnerControllerType, IPs: status.Current.IPs}
 }
 
-func specWithBackup(backup *v2beta1.EndpointAddresses) *v2beta1.EndpointSpec {
-	if backup == nil {
-		return nil
-	}
-	return &v2beta1.EndpointSpec{Backup: backup}
-}
-
 // MissingBackup returns the value that spec.backup should have, or nil if the field is up to date. Agents of
 // earlier releases write only the status.
 func MissingBackup(stored *v2beta1.SpiderEndpoint) *v2beta1.EndpointAddresses {

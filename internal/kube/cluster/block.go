@@ -2,8 +2,13 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/netip"
+	"strings"
+	"time"
 
+	"github.com/cenkalti/backoff/v4"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
@@ -52,8 +57,26 @@ func (c *Client) PutBlock(ctx context.Context, b lease.Block) (lease.Block, erro
 	if err := b.Validate(); err != nil {
 		return lease.Block{}, fmt.Errorf("put block: %w: %w", lease.ErrRefused, err)
 	}
+	labels, err := c.fetchLabelPatch(ctx, &b)
+	if err != nil {
+		return lease.Block{}, err
+	}
+	spec := ipblock.Encode(&b)
 	var stored v1alpha1.IPBlock
-	err := c.putBlock(ctx, b, &stored)
+	if b.Version == "" {
+		meta := metav1.ObjectMeta{Name: b.Name(), Labels: map[string]string{}, Annotations: newWriteNonceAnnotation()}
+		for label, value := range labels {
+			if value != nil {
+				meta.Labels[label] = *value
+			}
+		}
+		err = c.blockClient(b.Name()).create(ctx, &v1alpha1.IPBlock{ObjectMeta: meta, Spec: spec}, &stored)
+	} else {
+		err = c.blockClient(b.Name()).update(ctx, mergePatch{
+			Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteNonceAnnotation()},
+			Spec:     blockSpecPatch{CIDR: spec.CIDR, Leases: spec.Leases, Pins: spec.Pins, Summary: blockSummaryPatch(spec.Summary)},
+		}, &stored)
+	}
 	if err != nil {
 		return lease.Block{}, err
 	}
@@ -75,34 +98,6 @@ type blockSummaryPatch struct {
 	Pins   string `json:"pins"`
 }
 
-func newBlockSpecPatch(s v1alpha1.IPBlockSpec) blockSpecPatch {
-	return blockSpecPatch{CIDR: s.CIDR, Leases: s.Leases, Pins: s.Pins, Summary: blockSummaryPatch(s.Summary)}
-}
-
-func (c *Client) putBlock(ctx context.Context, b lease.Block, stored *v1alpha1.IPBlock) error {
-	spec := ipblock.Encode(&b)
-	if b.Version == "" {
-		labels := map[string]string{}
-		for label, value := range c.buildLabelPatch(&b, blockLabels{}) {
-			if value != nil {
-				labels[label] = *value
-			}
-		}
-		return c.blockClient(b.Name()).create(ctx, &v1alpha1.IPBlock{
-			ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels, Annotations: newWriteNonceAnnotation()},
-			Spec:       spec,
-		}, stored)
-	}
-	labels, err := c.fetchLabelPatch(ctx, &b)
-	if err != nil {
-		return err
-	}
-	return c.blockClient(b.Name()).update(ctx, mergePatch{
-		Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteNonceAnnotation()},
-		Spec:     newBlockSpecPatch(spec),
-	}, stored)
-}
-
 // DeleteBlock implements [lease.Cluster]. It deletes the IPBlock only if it still has b's version.
 func (c *Client) DeleteBlock(ctx context.Context, b lease.Block) error {
 	if b.Version == "" {
@@ -113,4 +108,62 @@ func (c *Client) DeleteBlock(ctx context.Context, b lease.Block) error {
 	}
 	c.labelCache.forget(b.Name())
 	return nil
+}
+
+// Roomy implements [lease.Cluster]. It lists the blocks that are labelled as having free addresses, within
+// the given regions (prefixes that span many blocks). The API server answers the single request from its
+// cache.
+func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Block, error) {
+	var names []string
+	for _, r := range regions {
+		names = append(names, lease.Name(r))
+	}
+	list, err := c.crdClients.IPBlocks().List(ctx, metav1.ListOptions{
+		LabelSelector: fmt.Sprintf("%s in (%s)", hasFreeAddressesLabel, strings.Join(names, ",")), ResourceVersion: "0",
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list blocks that have addresses left: %w", err)
+	}
+	var roomy []lease.Block
+	for i := range list.Items {
+		// Invalid blocks are skipped. The listed labels may be stale, so they are not cached. The caller
+		// reads a block again before it leases addresses from it.
+		b, err := ipblock.Decode(&list.Items[i])
+		if err == nil && list.Items[i].DeletionTimestamp == nil {
+			roomy = append(roomy, b)
+		}
+	}
+	return roomy, nil
+}
+
+// UpdateBlock reads a block, applies edit, and writes the block back. It retries for up to a minute, unless
+// the API server refuses the write. edit returns false if there is nothing to write.
+func UpdateBlock(ctx context.Context, c lease.Cluster, prefix netip.Prefix, edit func(*lease.Block) bool) error {
+	return backoff.Retry(func() error {
+		b, err := c.Block(ctx, lease.Name(prefix))
+		if errors.Is(err, lease.ErrNotFound) {
+			b, err = lease.NewBlock(prefix)
+		}
+		if err != nil {
+			return err
+		}
+		if !edit(&b) {
+			return nil
+		}
+		if _, err = c.PutBlock(ctx, b); errors.Is(err, lease.ErrRefused) {
+			return backoff.Permanent(err)
+		}
+		return err
+	}, backoff.WithContext(backoff.NewExponentialBackOff(backoff.WithMaxElapsedTime(time.Minute)), ctx))
+}
+
+// LesseeName returns the name of the node that leases an address, for advice. It is empty if the block cannot be read,
+// so it never shows that the address is free.
+func LesseeName(ctx context.Context, c *Client, addr netip.Addr) string {
+	b, err := c.Block(ctx, lease.Name(lease.BlockOf(addr)))
+	if err != nil {
+		return ""
+	}
+	node, _ := b.LesseeOf(addr)
+	return node.Name
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -95,9 +96,7 @@ func NonPodOwnerOfEndpoint(stored *v2beta1.SpiderEndpoint) lease.Reference {
 	return endsWith
 }
 
-// encodeOwners returns the owner references for a SpiderEndpoint. The owner is the pod, or e.EndsWith if the
-// SpiderEndpoint outlives the pod. The reference does not set blockOwnerDeletion, which would need the
-// permission to update the owner.
+// encodeOwners does not set blockOwnerDeletion, which would need the permission to update the owner.
 func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 	owner := e.EndsWith
 	if !e.Sticky {
@@ -121,11 +120,14 @@ func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpo
 	owners, backup := encodeOwners(&e), backupOfStatus(&status, e.Sticky)
 	var stored v2beta1.SpiderEndpoint
 	if e.Version == "" {
-		err = c.endpointClient(e.Namespace, e.Pod).create(ctx, &v2beta1.SpiderEndpoint{
+		created := &v2beta1.SpiderEndpoint{
 			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: newWriteNonceAnnotation(), OwnerReferences: owners},
-			Spec:       specWithBackup(backup),
 			Status:     status,
-		}, &stored)
+		}
+		if backup != nil {
+			created.Spec = &v2beta1.EndpointSpec{Backup: backup}
+		}
+		err = c.endpointClient(e.Namespace, e.Pod).create(ctx, created, &stored)
 	} else {
 		err = c.endpointClient(e.Namespace, e.Pod).update(ctx, mergePatch{
 			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteNonceAnnotation(), OwnerReferences: &owners, tracksFields: e.Sticky},
@@ -145,6 +147,27 @@ func (c *Client) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 		return fmt.Errorf("delete endpoint %s/%s: %w: the endpoint has no version", e.Namespace, e.Pod, lease.ErrRefused)
 	}
 	return c.endpointClient(e.Namespace, e.Pod).remove(ctx, e.Version)
+}
+
+// IsBlockedBySpiderpoolFinalizer reports whether Spiderpool's finalizer blocks the deletion of a
+// SpiderEndpoint. Spiderpool uses the finalizer to release the addresses before the object disappears.
+// Holdfast sets no finalizer, because it releases addresses independently of the object's deletion.
+func IsBlockedBySpiderpoolFinalizer(e *v2beta1.SpiderEndpoint) bool {
+	return e.DeletionTimestamp != nil && slices.Contains(e.Finalizers, v2beta1.Finalizer)
+}
+
+// FinalizeEndpoint removes Spiderpool's finalizer, and no other, from an endpoint that is being deleted. It
+// fails if the endpoint has changed since it was read. It reports whether the endpoint is gone.
+func (c *Client) FinalizeEndpoint(ctx context.Context, e *v2beta1.SpiderEndpoint) (gone bool, err error) {
+	if !IsBlockedBySpiderpoolFinalizer(e) {
+		return false, nil
+	}
+	others := slices.DeleteFunc(slices.Clone(e.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
+	_, err = kube.PatchField(ctx, c.crdClients.Endpoints(e.Namespace), e, "metadata.finalizers", others)
+	if err != nil && !apierrors.IsNotFound(err) {
+		return false, wrapWriteError(err, "remove Spiderpool's finalizer of", "endpoint "+e.Namespace+"/"+e.Name, e.Name)
+	}
+	return err != nil || len(others) == 0, nil
 }
 
 // ListEndpointsOnNode lists the SpiderEndpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the

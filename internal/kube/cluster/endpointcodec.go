@@ -10,11 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-var errNoPodUID = errors.New("an endpoint that goes with its pod needs the pod's UID")
-
-// encodeEndpointStatus returns the status of a SpiderEndpoint. The status lists the interfaces in the order
-// in which they first appear in e.Addresses. encodeEndpointStatus fails if an interface has two addresses of
-// one IP family, or if the pool, gateway and routes stored with an address cannot be decoded.
+// encodeEndpointStatus lists the interfaces in the order in which they first appear in e.Addresses.
 func encodeEndpointStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 	status := v2beta1.EndpointStatus{
 		Current: v2beta1.EndpointPod{
@@ -26,7 +22,7 @@ func encodeEndpointStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 		OwnerControllerName: e.OwnerName,
 	}
 	if !e.Sticky && e.PodUID == "" {
-		return status, errNoPodUID
+		return status, errors.New("an endpoint that goes with its pod needs the pod's UID")
 	}
 	index := map[string]int{}
 	for _, a := range e.Addresses {

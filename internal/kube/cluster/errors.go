@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -10,45 +11,36 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// wrapReadError wraps the error of a read, and adds [lease.ErrNotFound] if the named object does not exist.
+// wrapReadError wraps the error of a read, if any, and adds [lease.ErrNotFound] if the named object does not exist.
 func wrapReadError(err error, description, name string) error {
-	if isObjectNotFound(err, name) {
+	switch {
+	case err == nil:
+		return nil
+	case isObjectNotFound(err, name):
 		return fmt.Errorf("read %s: %w: %w", description, lease.ErrNotFound, err)
 	}
 	return fmt.Errorf("read %s: %w", description, err)
 }
 
-// wrapCreateError wraps the error of a create request. If the object was definitely not created, the result also
-// wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused].
-func wrapCreateError(err error, description string) error {
-	switch {
-	case apierrors.IsAlreadyExists(err):
-		return fmt.Errorf("create %s: %w: %w", description, lease.ErrConflict, err)
-	case apierrors.IsNotFound(err), isRejectedWrite(err): // A 404 means that the namespace or the kind is missing.
-		return fmt.Errorf("create %s: %w: %w", description, leaseErrorForRejection(err), err)
+// wrapWriteError wraps the error of a write of the named object, if any. If the write definitely had no effect, the
+// result also wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused].
+func wrapWriteError(err error, verb, description, name string) error {
+	if err == nil {
+		return nil
 	}
-	return fmt.Errorf("create %s: %w", description, err)
-}
-
-// wrapUpdateOrDeleteError wraps the error of an update or a deletion of the named object. If the write
-// definitely had no effect, the result also wraps [lease.ErrConflict], [lease.ErrInvalid] or
-// [lease.ErrRefused]. verb and description appear in the message.
-func wrapUpdateOrDeleteError(err error, verb, description, name string) error {
+	isConflict := apierrors.IsConflict(err) || isObjectNotFound(err, name)
+	if verb == "create" { // A 404 then means that the namespace or the kind is missing.
+		isConflict = apierrors.IsAlreadyExists(err)
+	}
 	switch {
-	case apierrors.IsConflict(err), isObjectNotFound(err, name):
-		return fmt.Errorf("%s %s: %w: %w", verb, description, lease.ErrConflict, err)
-	case apierrors.IsNotFound(err), isRejectedWrite(err):
-		return fmt.Errorf("%s %s: %w: %w", verb, description, leaseErrorForRejection(err), err)
+	case isConflict:
+		err = fmt.Errorf("%w: %w", lease.ErrConflict, err)
+	case apierrors.IsInvalid(err):
+		err = fmt.Errorf("%w: %w", lease.ErrInvalid, err)
+	case isRejectedWrite(err):
+		err = fmt.Errorf("%w: %w", lease.ErrRefused, err)
 	}
 	return fmt.Errorf("%s %s: %w", verb, description, err)
-}
-
-// leaseErrorForRejection returns the error of package lease for a write that the API server has rejected.
-func leaseErrorForRejection(err error) error {
-	if apierrors.IsInvalid(err) {
-		return lease.ErrInvalid
-	}
-	return lease.ErrRefused
 }
 
 // isObjectNotFound reports whether the error means that the named object does not exist. An API server that
@@ -64,11 +56,11 @@ func isObjectNotFound(err error, name string) bool {
 		!apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse)
 }
 
-// isRejectedWrite reports whether the API server rejected a write before storing it. After any other error,
-// such as a timeout, a 5xx or a lost connection, the write may have been stored.
+// isRejectedWrite reports whether the API server rejected a valid write before storing it. After a timeout, a 5xx or
+// a lost connection, the write may have been stored.
 func isRejectedWrite(err error) bool {
-	for _, is := range []func(error) bool{
-		apierrors.IsInvalid,
+	return slices.ContainsFunc([]func(error) bool{
+		apierrors.IsNotFound,
 		apierrors.IsForbidden,
 		apierrors.IsUnauthorized,
 		apierrors.IsBadRequest,
@@ -77,16 +69,10 @@ func isRejectedWrite(err error) bool {
 		apierrors.IsMethodNotSupported,
 		apierrors.IsNotAcceptable,
 		apierrors.IsUnsupportedMediaType,
-	} {
-		if is(err) {
-			return true
-		}
-	}
-	return false
+	}, func(is func(error) bool) bool { return is(err) })
 }
 
-// beingDeletedError returns the error for an object whose deletion is blocked by finalizers. description
-// names the object in the message, and resource is its kind as kubectl spells it.
+// beingDeletedError is for an object whose deletion is blocked by finalizers. resource is its kind as kubectl spells it.
 func beingDeletedError(description, resource string, object metav1.Object) error {
 	namespaceFlag := ""
 	if object.GetNamespace() != "" {

@@ -38,10 +38,7 @@ func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav
 // kinds.
 func (c *Client) Defined(ctx context.Context, crdName string) error {
 	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crdName).Do(ctx).Error()
-	if err != nil {
-		return wrapReadError(err, "CustomResourceDefinition "+crdName, crdName)
-	}
-	return nil
+	return wrapReadError(err, "CustomResourceDefinition "+crdName, crdName)
 }
 
 // WatchForDefinition watches the named CustomResourceDefinition. It returns when the definition exists, or when

@@ -27,6 +27,11 @@ type blockLabels struct {
 	routed  lease.Set
 }
 
+// hasFreeAddressesLabel marks an IPBlock that has addresses left for a node to lease. The value names the block's
+// region, the larger prefix around it ([lease.RegionOf]), in the format of [lease.Name]. A block without the
+// label may have free addresses too, but a list by label does not find it.
+const hasFreeAddressesLabel = "room.holdfast.dev/region"
+
 func (m *blockLabelCache) put(stored *v1alpha1.IPBlock) {
 	seen := blockLabels{version: stored.ResourceVersion, routed: ipblock.RoutedAddressesFromLabels(stored.Labels), lessees: map[string]string{}}
 	for label, value := range stored.Labels {
@@ -56,23 +61,20 @@ func (m *blockLabelCache) get(name, version string) (blockLabels, bool) {
 	return seen, ok && seen.version == version
 }
 
-// unsentUpdateError converts the error of the read that precedes the update of a block. The result wraps
-// [lease.ErrConflict] or [lease.ErrRefused], so that the caller knows that the update had no effect.
-func unsentUpdateError(err error, b *lease.Block) error {
-	if errors.Is(err, lease.ErrNotFound) {
-		return fmt.Errorf("update block %s: %w: it is gone", b.Name(), lease.ErrConflict)
-	}
-	return fmt.Errorf("update block %s: %w: it was not sent: %w", b.Name(), lease.ErrRefused, err)
-}
-
 // fetchLabelPatch returns the merge patch for a block's labels. It first fetches the current labels unless
-// they are cached for the block's version.
+// they are cached for the block's version. Its errors tell the caller that the update had no effect.
 func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[string]*string, error) {
+	if b.Version == "" { // A new block has no labels.
+		return c.buildLabelPatch(b, blockLabels{}), nil
+	}
 	was, known := c.labelCache.get(b.Name(), b.Version)
 	if !known {
 		var stored v1alpha1.IPBlock
-		if err := c.blockClient(b.Name()).read(ctx, &stored); err != nil {
-			return nil, unsentUpdateError(err, b)
+		switch err := c.blockClient(b.Name()).read(ctx, &stored); {
+		case errors.Is(err, lease.ErrNotFound):
+			return nil, fmt.Errorf("update block %s: %w: it is gone", b.Name(), lease.ErrConflict)
+		case err != nil:
+			return nil, fmt.Errorf("update block %s: %w: it was not sent: %w", b.Name(), lease.ErrRefused, err)
 		}
 		c.labelCache.put(&stored)
 		if was, known = c.labelCache.get(b.Name(), b.Version); !known {
@@ -83,11 +85,13 @@ func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[strin
 	return c.buildLabelPatch(b, was), nil
 }
 
-// buildLabelPatch returns the merge patch that turns a block's current labels into the labels that b needs.
-// The patch sets a label for each node that has a lease in b, and removes the labels of other nodes. It also
-// updates the labels for free and for routed addresses.
+// buildLabelPatch returns the merge patch that turns a block's current labels into those that b needs: one for each
+// node that has a lease in b, and those for free and for routed addresses.
 func (c *Client) buildLabelPatch(b *lease.Block, current blockLabels) map[string]*string {
-	labels := map[string]*string{hasFreeAddressesLabel: hasFreeAddressesLabelValue(b)}
+	labels := map[string]*string{hasFreeAddressesLabel: nil}
+	if b.Claimable() != 0 {
+		labels[hasFreeAddressesLabel] = new(lease.Name(lease.RegionOf(b.Prefix())))
+	}
 	for uid := range current.lessees {
 		labels[v1alpha1.LesseeLabelPrefix+uid] = nil
 	}

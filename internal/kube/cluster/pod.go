@@ -17,11 +17,11 @@ import (
 // ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace, as
 // [bounded.SlimPod] leaves them. It returns the API server's error unwrapped.
 func ListPodsOnNode(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
-	return ListPods(ctx, client.Pods(metav1.NamespaceAll), metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()})
+	return listPods(ctx, client.Pods(metav1.NamespaceAll), metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()})
 }
 
-// ListPods lists the selected pods as [bounded.SlimPod] leaves them.
-func ListPods(ctx context.Context, client *kube.Pods, o metav1.ListOptions) (pods []corev1.Pod, err error) {
+// listPods lists the selected pods as [bounded.SlimPod] leaves them.
+func listPods(ctx context.Context, client *kube.Pods, o metav1.ListOptions) (pods []corev1.Pod, err error) {
 	_, err = bounded.List(ctx, client.List, o, func(pod *corev1.Pod) bool {
 		bounded.SlimPod(pod)
 		pods = append(pods, *pod)
@@ -90,13 +90,8 @@ func MayHaveAddresses(pod *corev1.Pod) bool {
 // HadSandbox reports whether the pod's status shows a current or past sandbox (KEP-3085). A pod that the
 // kubelet has rejected has the phase Failed, but never had a sandbox.
 func HadSandbox(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReadyToStartContainers && c.Status == corev1.ConditionTrue {
-			return true
-		}
-	}
 	started := func(s corev1.ContainerStatus) bool { return s.ContainerID != "" }
-	return len(pod.Status.PodIPs) > 0 || pod.Status.Phase == corev1.PodRunning ||
+	return hasCondition(pod, corev1.PodReadyToStartContainers) || len(pod.Status.PodIPs) > 0 || pod.Status.Phase == corev1.PodRunning ||
 		slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), started)
 }
 
@@ -125,9 +120,11 @@ func isRunning(s corev1.ContainerStatus) bool { return s.State.Running != nil }
 
 // IsPodReady reports whether a pod is ready, and is not being deleted.
 func IsPodReady(pod *corev1.Pod) bool {
-	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	return pod.DeletionTimestamp == nil && hasCondition(pod, corev1.PodReady)
+}
+
+func hasCondition(pod *corev1.Pod, kind corev1.PodConditionType) bool {
+	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind && c.Status == corev1.ConditionTrue })
 }
 
 // NodeOfDaemonPod returns a pod's node. A DaemonSet's pod that the scheduler cannot place names it only in its affinity.
@@ -149,7 +146,7 @@ func NodeOfDaemonPod(pod *corev1.Pod) string {
 // OtherPodsOfVirtualMachine lists the pods of a virtual machine, except the given pod and pods that have
 // ended. It uses a quorum read.
 func OtherPodsOfVirtualMachine(ctx context.Context, c *Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
-	pods, err := ListPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
+	pods, err := listPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
 	}

@@ -20,7 +20,6 @@ import (
 // changes the resourceVersion.
 const WriteNonceAnnotation = "holdfast.dev/write"
 
-// newWriteNonceAnnotation returns [WriteNonceAnnotation] with a new random value.
 func newWriteNonceAnnotation() map[string]string {
 	return map[string]string{WriteNonceAnnotation: strconv.FormatUint(rand.Uint64(), 36)}
 }
@@ -60,32 +59,23 @@ type objectClient struct {
 	description string // The description names the object in error messages.
 }
 
-// read fetches the object by a quorum read: for a request without a resourceVersion, the API server asks
-// etcd.
-func (o objectClient) read(ctx context.Context, into runtime.Object) error {
-	err := o.client.Get().
-		NamespaceIfScoped(o.namespace, o.namespace != "").
-		Resource(o.resource).Name(o.name).
-		Do(ctx).Into(into)
-	if err != nil {
-		return wrapReadError(err, o.description, o.name)
-	}
-	return nil
+// request addresses a request to the object's kind and namespace.
+func (o objectClient) request(r *rest.Request) *rest.Request {
+	return r.NamespaceIfScoped(o.namespace, o.namespace != "").Resource(o.resource)
 }
 
-// create creates the object and decodes the stored result. It fails if the object exists.
+// read is a quorum read: for a request without a resourceVersion, the API server asks etcd.
+func (o objectClient) read(ctx context.Context, into runtime.Object) error {
+	err := o.request(o.client.Get()).Name(o.name).Do(ctx).Into(into)
+	return wrapReadError(err, o.description, o.name)
+}
+
+// create fails if the object exists.
 func (o objectClient) create(ctx context.Context, from, into runtime.Object) error {
 	err := retryThrottled(ctx, func() error {
-		return o.client.Post().
-			NamespaceIfScoped(o.namespace, o.namespace != "").
-			Resource(o.resource).
-			Body(from).MaxRetries(0).
-			Do(ctx).Into(into)
+		return o.request(o.client.Post()).Body(from).MaxRetries(0).Do(ctx).Into(into)
 	})
-	if err != nil {
-		return wrapCreateError(err, o.description)
-	}
-	return nil
+	return wrapWriteError(err, "create", o.description, o.name)
 }
 
 // mergePatch is a JSON merge patch of an object: null removes a value, a list replaces a list, and omitted
@@ -111,8 +101,7 @@ type patchMeta struct {
 	tracksFields bool
 }
 
-// update applies the patch if the object still has the patch's resourceVersion, and decodes the stored
-// result.
+// update applies the patch if the object still has the patch's resourceVersion.
 func (o objectClient) update(ctx context.Context, p mergePatch, into runtime.Object) error {
 	if !p.Metadata.tracksFields {
 		p.Metadata.ManagedFields = make([]struct{}, 1)
@@ -122,34 +111,20 @@ func (o objectClient) update(ctx context.Context, p mergePatch, into runtime.Obj
 		return fmt.Errorf("update %s: %w", o.description, err)
 	}
 	err = retryThrottled(ctx, func() error {
-		return o.client.Patch(types.MergePatchType).
-			NamespaceIfScoped(o.namespace, o.namespace != "").
-			Resource(o.resource).Name(o.name).
-			Body(body).MaxRetries(0).
-			Do(ctx).Into(into)
+		return o.request(o.client.Patch(types.MergePatchType)).Name(o.name).Body(body).MaxRetries(0).Do(ctx).Into(into)
 	})
-	if err != nil {
-		return wrapUpdateOrDeleteError(err, "update", o.description, o.name)
-	}
-	return nil
+	return wrapWriteError(err, "update", o.description, o.name)
 }
 
 // remove deletes the object if it still has the given resourceVersion. The deletion does not wait for
 // dependents.
 func (o objectClient) remove(ctx context.Context, version string) error {
-	background := metav1.DeletePropagationBackground
-	err := retryThrottled(ctx, func() error {
-		return o.client.Delete().
-			NamespaceIfScoped(o.namespace, o.namespace != "").
-			Resource(o.resource).Name(o.name).
-			Body(&metav1.DeleteOptions{
-				Preconditions:     &metav1.Preconditions{ResourceVersion: &version},
-				PropagationPolicy: &background,
-			}).MaxRetries(0).
-			Do(ctx).Error()
-	})
-	if err != nil {
-		return wrapUpdateOrDeleteError(err, "delete", o.description, o.name)
+	options := &metav1.DeleteOptions{
+		Preconditions:     &metav1.Preconditions{ResourceVersion: &version},
+		PropagationPolicy: new(metav1.DeletePropagationBackground),
 	}
-	return nil
+	err := retryThrottled(ctx, func() error {
+		return o.request(o.client.Delete()).Name(o.name).Body(options).MaxRetries(0).Do(ctx).Error()
+	})
+	return wrapWriteError(err, "delete", o.description, o.name)
 }
