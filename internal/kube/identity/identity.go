@@ -2,12 +2,14 @@
 // virtual machine that the pod runs, or the pod's own name. A name keeps its addresses as long as its
 // StatefulSet wants the ordinal, or another owner of the pod exists. A StatefulSet may ask to retain
 // addresses beyond that time (retention.go). That policy must still apply after the StatefulSet is deleted,
-// so the controller copies it to the SpiderEndpoints beforehand (retentionnote.go).
+// so the controller copies it to the SpiderEndpoints beforehand.
 //
 // The package contains only pure functions, which the node agents and the controller share.
 package identity
 
 import (
+	"cmp"
+
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -62,7 +64,7 @@ func NewRules(statefulSets, machines bool, kinds *StablePodOwnerKinds) AddressKe
 
 // IdentityOf returns who owns the pod's addresses: the pod's name, or the virtual machine that the pod runs.
 func (r AddressKeepingRules) IdentityOf(pod *corev1.Pod) Identity {
-	if machine, ok := VirtualMachineNameOf(pod); ok && r.machineKeepsAddresses(pod) {
+	if machine, ok := VirtualMachineNameOf(pod); ok && (r.Machines || RefersToIPAMClaim(pod)) {
 		return Identity{Name: machine, Kind: KindMachine, Pod: pod.Name, Sticky: true}
 	}
 	id := Identity{Name: pod.Name}
@@ -78,12 +80,6 @@ func (r AddressKeepingRules) IdentityOf(pod *corev1.Pod) Identity {
 	return id
 }
 
-// machineKeepsAddresses reports whether the virtual machine that a pod runs owns the pod's addresses.
-func (r AddressKeepingRules) machineKeepsAddresses(pod *corev1.Pod) bool {
-	return r.Machines || RefersToIPAMClaim(pod)
-}
-
-// hasConfiguredOwnerKind reports whether the pod's controller is of a kind that r.Kinds lists.
 func (r AddressKeepingRules) hasConfiguredOwnerKind(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
@@ -114,10 +110,7 @@ func IsAdoptable(pod *corev1.Pod) bool {
 // RuntimePodUID returns the UID by which the container runtime knows the pod. For a static pod this is the
 // kubelet's UID, which the mirror pod carries in an annotation, and not the mirror pod's own UID.
 func RuntimePodUID(pod *corev1.Pod) string {
-	if uid := pod.Annotations[corev1.MirrorPodAnnotationKey]; uid != "" {
-		return uid
-	}
-	return string(pod.UID)
+	return cmp.Or(pod.Annotations[corev1.MirrorPodAnnotationKey], string(pod.UID))
 }
 
 // OfEndpoint returns the pod name or virtual machine that owns a SpiderEndpoint's addresses on the interface

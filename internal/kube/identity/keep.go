@@ -76,8 +76,10 @@ func hasGeneratedName(pod *corev1.Pod) bool {
 // Ordinal returns the number at the end of a pod's name. ok is true only for a StatefulSet's pod, or one with a controller and a
 // stable name. A pod that runs a virtual machine of a VirtualMachinePool has the ordinal of that machine.
 func Ordinal(pod *corev1.Pod) (ordinal int32, ok bool) {
-	if ordinal, ok := ordinalInMachinePool(pod); ok {
-		return ordinal, true
+	if machine, ok := VirtualMachineNameOf(pod); ok && pod.Labels[machinePoolLabel] != "" {
+		if _, ordinal, ok := SplitStatefulSetPodName(machine); ok {
+			return ordinal, true
+		}
 	}
 	if _, reason := stableOwnerOf(pod); reason != "" && !isStatefulSetPod(pod) {
 		return 0, false

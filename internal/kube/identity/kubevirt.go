@@ -22,6 +22,7 @@ const (
 
 	launcherLabel      = "kubevirt.io"
 	launcherLabelValue = "virt-launcher"
+	machinePoolLabel   = "kubevirt.io/vm-pool-revision-name"
 )
 
 // VirtualMachineNameOf returns the name of the VirtualMachineInstance that the pod runs. A pod without KubeVirt's
@@ -70,15 +71,4 @@ func IsMigrationReceiver(pod metav1.Object) bool {
 func UsesMasquerade(pod metav1.Object) bool {
 	annotations := pod.GetAnnotations()
 	return annotations["traffic.sidecar.istio.io/kubevirtInterfaces"] != "" || annotations["istio.io/reroute-virtual-interfaces"] != ""
-}
-
-// ordinalInMachinePool returns the number at the end of the name of the pod's virtual machine, if that machine
-// belongs to a VirtualMachinePool.
-func ordinalInMachinePool(pod metav1.Object) (ordinal int32, ok bool) {
-	machine, ok := VirtualMachineNameOf(pod)
-	if !ok || pod.GetLabels()["kubevirt.io/vm-pool-revision-name"] == "" {
-		return 0, false
-	}
-	_, ordinal, ok = SplitStatefulSetPodName(machine)
-	return ordinal, ok
 }

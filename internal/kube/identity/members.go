@@ -93,12 +93,11 @@ type ordinalSet struct {
 	reserved        []ordinalRange // The ranges are sorted by their first ordinal.
 }
 
-// ordinalRange is an inclusive range of ordinals.
+// ordinalRange includes both ends.
 type ordinalRange struct{ first, last int64 }
 
-// parseOrdinalSet builds the set of ordinals from an owner's JSON. It reads spec.ordinals (KEP-3335) and
-// spec.reserveOrdinals, in which OpenKruise's StatefulSets list the ordinals to skip, singly or as ranges
-// such as "3-5".
+// parseOrdinalSet reads an owner's spec.ordinals (KEP-3335) and spec.reserveOrdinals, in which OpenKruise's
+// StatefulSets list the ordinals to skip, singly or as ranges such as "3-5".
 func parseOrdinalSet(object []byte, replicas int64) (*ordinalSet, error) {
 	var set struct {
 		Spec struct {

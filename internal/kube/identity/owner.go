@@ -14,11 +14,8 @@ import (
 // object: the Deployment of a ReplicaSet and the CronJob of a Job are derived from the direct owner's name.
 func TopOwner(pod *corev1.Pod) (kind, name string) {
 	owner := metav1.GetControllerOf(pod)
-	if owner == nil {
+	if owner == nil || max(len(owner.Kind), len(owner.Name)) > maxOwnerFieldLength {
 		return OwnerKindOfBarePod, pod.Name
-	}
-	if max(len(owner.Kind), len(owner.Name)) > maxOwnerFieldLength {
-		return OwnerKindOfBarePod, pod.Name // No real owner has such a long kind or name.
 	}
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if deployment, ok := strings.CutSuffix(owner.Name, "-"+hash); ok && owner.Kind == "ReplicaSet" && hash != "" {
@@ -50,4 +47,18 @@ func cronJobOf(job string, created time.Time) (cronJob string, ok bool) {
 		return "", false
 	}
 	return job[:i], created.Sub(time.Unix(minutes*60, 0)) < maxCronJobDelay
+}
+
+// IsRestored reports whether a pod has the label that Velero sets on each object that it restores.
+func IsRestored(pod *corev1.Pod) bool { return pod.Labels["velero.io/restore-name"] != "" }
+
+// AnticipateAdoption gives a copy of a restored StatefulSet pod the owner that Velero has dropped. The pod can then
+// use the addresses that are pinned to its name. A tenant gains nothing, because it can write owners too.
+func AnticipateAdoption(pod *corev1.Pod) {
+	if !IsRestored(pod) || pod.Labels[appsv1.StatefulSetPodNameLabel] != pod.Name || len(pod.OwnerReferences) > 0 {
+		return
+	}
+	if set, _, ok := SplitStatefulSetPodName(pod.Name); ok {
+		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set, Controller: new(true)}}
+	}
 }
