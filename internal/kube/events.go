@@ -76,12 +76,10 @@ type eventSink struct {
 	client *Clients
 }
 
-// Create stores a new event.
 func (s eventSink) Create(e *corev1.Event) (*corev1.Event, error) {
 	return s.client.Events(e.Namespace).Create(s.ctx, e, metav1.CreateOptions{})
 }
 
-// Update replaces an event.
 func (s eventSink) Update(e *corev1.Event) (*corev1.Event, error) {
 	return s.client.Events(e.Namespace).Update(s.ctx, e, metav1.UpdateOptions{})
 }

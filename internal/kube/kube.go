@@ -1,7 +1,11 @@
 package kube
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
 	"net/http"
+	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
@@ -12,12 +16,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/gentype"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/typed"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
@@ -155,6 +162,11 @@ func (c *Clients) ServiceCIDRs() *ServiceCIDRs {
 	return typed.Kind[networkingv1.ServiceCIDR, networkingv1.ServiceCIDRList](c.groups[networkingv1.SchemeGroupVersion], "servicecidrs", "")
 }
 
+// NetworkPolicies returns the client for NetworkPolicy.
+func (c *Clients) NetworkPolicies(namespace string) *gentype.ClientWithList[*networkingv1.NetworkPolicy, *networkingv1.NetworkPolicyList] {
+	return typed.Kind[networkingv1.NetworkPolicy, networkingv1.NetworkPolicyList](c.groups[networkingv1.SchemeGroupVersion], "networkpolicies", namespace)
+}
+
 // ValidatingWebhooks returns the client for ValidatingWebhookConfiguration.
 func (c *Clients) ValidatingWebhooks() *ValidatingWebhooks {
 	return typed.Kind[admissionregistrationv1.ValidatingWebhookConfiguration, admissionregistrationv1.ValidatingWebhookConfigurationList](
@@ -187,4 +199,37 @@ func (c *Clients) Networks(namespace string) *Networks {
 // IPAMClaims returns the client for IPAMClaim.
 func (c *Clients) IPAMClaims(namespace string) *gentype.ClientWithList[*ipamclaim.IPAMClaim, *ipamclaim.IPAMClaimList] {
 	return typed.Kind[ipamclaim.IPAMClaim, ipamclaim.IPAMClaimList](c.groups[ipamclaim.GroupVersion()], "ipamclaims", namespace)
+}
+
+// ListPageSize is the number of objects in one page of a list, unless [metav1.ListOptions].Limit is set.
+const ListPageSize = 500
+
+// ForEachListed calls do for each object that list returns. It fetches page by page, so that listing a large
+// cluster needs little memory. T is the item type of the list L, such as *corev1.Pod.
+func ForEachListed[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, visit func(T)) error {
+	o.Limit = cmp.Or(o.Limit, ListPageSize)
+	_, err := bounded.List(ctx, list, o, func(item T) bool {
+		visit(item)
+		return true
+	})
+	return err
+}
+
+// Patcher is a typed client that can patch objects of type T.
+type Patcher[T any] interface {
+	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, o metav1.PatchOptions, subresources ...string) (T, error)
+}
+
+// PatchField merges a value into one field of an object, such as metadata.finalizers or spec.taints. The API
+// server answers with a conflict if the object has changed since it was read.
+func PatchField[T any](ctx context.Context, client Patcher[T], object metav1.Object, field string, value any) (changed T, err error) {
+	section, name, _ := strings.Cut(field, ".")
+	patch := map[string]map[string]any{"metadata": {}}
+	patch[section] = map[string]any{name: value}
+	patch["metadata"]["resourceVersion"] = object.GetResourceVersion()
+	body, err := json.Marshal(patch)
+	if err != nil {
+		return changed, err
+	}
+	return client.Patch(ctx, object.GetName(), types.MergePatchType, body, metav1.PatchOptions{})
 }

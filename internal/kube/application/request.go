@@ -1,6 +1,7 @@
 package application
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -135,9 +136,7 @@ func parseUses(key, text string) (uses []Use, reason string) {
 		if e.Interface == "" && len(list) > 1 {
 			return nil, "an element has no interface: name the interface in each element"
 		}
-		if e.Interface == "" {
-			e.Interface = defaultInterface
-		}
+		e.Interface = cmp.Or(e.Interface, defaultInterface)
 		if reason := e.mistake(uses); reason != "" {
 			return nil, reason + ": want " + example
 		}

@@ -1,6 +1,7 @@
 package application
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,9 +44,7 @@ func (s *Settings) Kinds() []Kind {
 		return kinds
 	}
 	for _, k := range *s.OperatorKinds {
-		if k.Annotations == "" {
-			k.Annotations = ofTemplate
-		}
+		k.Annotations = cmp.Or(k.Annotations, ofTemplate)
 		kinds = append(kinds, k)
 	}
 	return kinds

@@ -27,8 +27,7 @@ const (
 	// knownTokenAndClientTTL is how long an allowed token and a client's rate limiter are remembered. No rate
 	// limit applies when the API server is asked again about a remembered token.
 	knownTokenAndClientTTL = time.Hour
-	// maxCachedTokens is the size of each token cache (allowed and refused). maxClientRateLimiters is the
-	// size of the cache of per-client rate limiters.
+	// maxCachedTokens and maxClientRateLimiters are the sizes of the caches.
 	maxCachedTokens       = 256
 	maxClientRateLimiters = 1024
 	// tokenReviewTimeout bounds the TokenReview and the SubjectAccessReview for one token together. It is shorter
@@ -70,7 +69,6 @@ type clockFunc func() time.Time
 
 func (c clockFunc) Now() time.Time { return c() }
 
-// httpRefusal is the HTTP status and the message for a rejected request.
 type httpRefusal struct {
 	status int
 	reason string
@@ -125,9 +123,8 @@ func (g *TokenAuthorizer) authorize(r *http.Request) *httpRefusal {
 	return nil
 }
 
-// rateLimitAllowsTokenReview reports whether the rate limits allow the review of an unknown token from this
-// client address. The per-client limit keeps one client that tries many tokens from using up the global
-// limit.
+// rateLimitAllowsTokenReview decides on an unknown token. The per-client limit keeps one client that tries many tokens
+// from using up the global limit.
 func (g *TokenAuthorizer) rateLimitAllowsTokenReview(remoteAddr string) bool {
 	var client netip.Addr
 	if at, err := netip.ParseAddrPort(remoteAddr); err == nil {

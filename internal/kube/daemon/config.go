@@ -127,12 +127,12 @@ func DefaultConfig() Config {
 	}
 }
 
-// settingsFile is the file beside conf.yml for keys that agents of earlier releases do not know. Those agents
-// would refuse a conf.yml that contained such a key.
-const settingsFile = "settings.yml"
-
-// SubnetsFile is the file beside conf.yml with [Config.Subnets]. No earlier release reads it.
-const SubnetsFile = "subnets.yml"
+// These files are beside conf.yml. settingsFile has the keys that agents of earlier releases do not know, and would
+// refuse in conf.yml. subnetsFile has [Config.Subnets], and no earlier release reads it.
+const (
+	settingsFile = "settings.yml"
+	subnetsFile  = "subnets.yml"
+)
 
 // LoadConfig reads the file at path, and the other two files beside it if they exist; an empty path
 // gives the defaults. It returns an error for an unknown key or an invalid value.
@@ -144,17 +144,16 @@ func LoadConfig(path string) (Config, error) {
 	for _, f := range []struct {
 		path string
 		into any
-	}{{path, &c}, {filepath.Join(filepath.Dir(path), settingsFile), &c}, {filepath.Join(filepath.Dir(path), SubnetsFile), &c.Subnets}} {
-		file := f.path
-		text, err := os.ReadFile(file)
-		if errors.Is(err, os.ErrNotExist) && file != path {
+	}{{path, &c}, {filepath.Join(filepath.Dir(path), settingsFile), &c}, {filepath.Join(filepath.Dir(path), subnetsFile), &c.Subnets}} {
+		text, err := os.ReadFile(f.path)
+		if errors.Is(err, os.ErrNotExist) && f.path != path {
 			continue
 		}
 		if err != nil {
 			return c, fmt.Errorf("read the configuration: %w", err)
 		}
 		if err := yaml.UnmarshalStrict(text, f.into); err != nil {
-			return c, fmt.Errorf("configuration %s: %w", file, err)
+			return c, fmt.Errorf("configuration %s: %w", f.path, err)
 		}
 	}
 	if err := c.validate(); err != nil {

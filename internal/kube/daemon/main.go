@@ -56,7 +56,6 @@ func Main(f *pflag.FlagSet, version string, args []string, o *Options, run Progr
 	return 0
 }
 
-// validateArgs returns an error for a missing or superfluous argument.
 func validateArgs(f *pflag.FlagSet) error {
 	if f.NArg() > 0 {
 		return fmt.Errorf("unexpected argument %q: see --help", f.Arg(0))
@@ -69,7 +68,6 @@ func validateArgs(f *pflag.FlagSet) error {
 	return nil
 }
 
-// runUntilSignal sets up logging, loads the configuration, and runs the program until SIGINT or SIGTERM.
 func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) error {
 	log := slog.New(newUniqueKeyHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: bounded.ShortenLogValue})))
 	klog.SetSlogLogger(log)
@@ -77,32 +75,20 @@ func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) erro
 	if err != nil {
 		return err
 	}
-	rc, err := loadClientConfig(kubeconfig)
-	if err != nil {
+	var rc *rest.Config
+	if kubeconfig == "" {
+		if rc, err = rest.InClusterConfig(); err != nil {
+			return fmt.Errorf("run in a pod, or set --kubeconfig: %w", err)
+		}
+	} else if rc, err = clientcmd.BuildConfigFromFlags("", kubeconfig); err != nil {
 		return err
 	}
-	lowerGCPercent()
+	if os.Getenv("GOGC") == "" {
+		// The heap grows by 30% between two garbage collections, instead of Go's default of 100%. Memory matters more
+		// than CPU, because every node runs an agent that is mostly idle.
+		debug.SetGCPercent(30)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, rc, config, log)
-}
-
-// lowerGCPercent lets the heap grow by 30% between two garbage collections, instead of Go's default of 100%.
-// Memory matters more than CPU, because every node runs an agent that is mostly idle. GOGC in the environment
-// takes precedence.
-func lowerGCPercent() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(30)
-	}
-}
-
-func loadClientConfig(kubeconfig string) (*rest.Config, error) {
-	if kubeconfig == "" {
-		rc, err := rest.InClusterConfig()
-		if err != nil {
-			return nil, fmt.Errorf("run in a pod, or set --kubeconfig: %w", err)
-		}
-		return rc, nil
-	}
-	return clientcmd.BuildConfigFromFlags("", kubeconfig)
 }

@@ -29,7 +29,13 @@ const metricsIdleTimeout = 2 * time.Minute
 func (d *Daemon) Serve(ctx context.Context, ready func() error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	if d.HTTPAddress != "" {
-		group.Go(func() error { return d.serveHealth(ctx, ready) })
+		group.Go(func() error {
+			l, err := net.Listen("tcp", d.HTTPAddress)
+			if err != nil {
+				return fmt.Errorf("listen for health and metrics: %w", err)
+			}
+			return RunServer(ctx, &http.Server{Handler: d.healthHandler(ready), ReadHeaderTimeout: ShutdownDrainTimeout}, l)
+		})
 	}
 	if d.MetricsAddress != "" {
 		group.Go(func() error { return d.serveMetrics(ctx) })
@@ -37,16 +43,7 @@ func (d *Daemon) Serve(ctx context.Context, ready func() error) error {
 	return group.Wait()
 }
 
-// serveHealth serves the kubelet's health probes over HTTP. It also serves metrics, unless MetricsAddress is
-// set.
-func (d *Daemon) serveHealth(ctx context.Context, ready func() error) error {
-	l, err := net.Listen("tcp", d.HTTPAddress)
-	if err != nil {
-		return fmt.Errorf("listen for health and metrics: %w", err)
-	}
-	return RunServer(ctx, &http.Server{Handler: d.healthHandler(ready), ReadHeaderTimeout: ShutdownDrainTimeout}, l)
-}
-
+// healthHandler serves the kubelet's health probes. It also serves metrics, unless MetricsAddress is set.
 func (d *Daemon) healthHandler(ready func() error) http.Handler {
 	mux := http.NewServeMux()
 	if d.MetricsAddress == "" {

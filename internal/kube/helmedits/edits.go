@@ -45,11 +45,6 @@ type fieldValues struct {
 	manifest, stored any
 }
 
-// child returns the values of a field within this field.
-func (v fieldValues) child(name string) fieldValues {
-	return fieldValues{asMap(v.oldChart)[name], asMap(v.newChart)[name], asMap(v.manifest)[name], asMap(v.stored)[name]}
-}
-
 // visitDifferences calls visit for each field that Helm's manifest would change or remove. A list counts as one field.
 func (v fieldValues) visitDifferences(path []string, visit func(path []string, v fieldValues)) {
 	if asMap(v.manifest) == nil || asMap(v.stored) == nil {
@@ -61,7 +56,8 @@ func (v fieldValues) visitDifferences(path []string, visit func(path []string, v
 	names := maps.Clone(asMap(v.manifest))
 	maps.Copy(names, asMap(v.oldChart))
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		v.child(name).visitDifferences(append(slices.Clip(path), name), visit)
+		child := fieldValues{asMap(v.oldChart)[name], asMap(v.newChart)[name], asMap(v.manifest)[name], asMap(v.stored)[name]}
+		child.visitDifferences(append(slices.Clip(path), name), visit)
 	}
 }
 
@@ -182,7 +178,6 @@ func Restore(object *unstructured.Unstructured) (restored bool) {
 	return restored
 }
 
-// isChartField reports whether a path is within the spec or names an annotation.
 func isChartField(path []string) bool {
 	const deepestField = 8
 	isInSpec := len(path) > 1 && len(path) <= deepestField && path[0] == "spec"

@@ -96,7 +96,8 @@ func (c *IPAMClaim) Slim() {
 	}
 }
 
-func (c *IPAMClaim) clone() *IPAMClaim {
+// DeepCopyObject implements [runtime.Object].
+func (c *IPAMClaim) DeepCopyObject() runtime.Object {
 	next := *c
 	c.DeepCopyInto(&next.ObjectMeta)
 	next.Status.IPs, next.Status.Conditions = slices.Clone(c.Status.IPs), slices.Clone(c.Status.Conditions)
@@ -104,13 +105,10 @@ func (c *IPAMClaim) clone() *IPAMClaim {
 }
 
 // DeepCopyObject implements [runtime.Object].
-func (c *IPAMClaim) DeepCopyObject() runtime.Object { return c.clone() }
-
-// DeepCopyObject implements [runtime.Object].
 func (l *IPAMClaimList) DeepCopyObject() runtime.Object {
 	next := IPAMClaimList{TypeMeta: l.TypeMeta, ListMeta: *l.DeepCopy()}
 	for i := range l.Items {
-		next.Items = append(next.Items, *l.Items[i].clone())
+		next.Items = append(next.Items, *l.Items[i].DeepCopyObject().(*IPAMClaim))
 	}
 	return &next
 }

@@ -3,7 +3,6 @@
 package ipblock
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -151,12 +150,10 @@ func parseAddressRanges(prefix netip.Prefix, texts []string) (lease.Set, error) 
 	return set, nil
 }
 
-var errAddressHasZone = errors.New("an address with a zone is not allowed")
-
 func parseAddr(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err == nil && addr.Zone() != "" {
-		err = fmt.Errorf("%q: %w", text, errAddressHasZone)
+		err = fmt.Errorf("%q: an address with a zone is not allowed", text)
 	}
 	return addr, err
 }

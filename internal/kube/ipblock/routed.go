@@ -27,10 +27,7 @@ func EncodeNextHopLabel(addr netip.Addr) string {
 // NextHopFromLabels returns the next-hop address that an IPBlock's labels record for the node with this UID.
 // It returns the zero Addr if they record none.
 func NextHopFromLabels(labels map[string]string, nodeUID string) netip.Addr {
-	addr, err := netip.ParseAddr(strings.ReplaceAll(labels[v1alpha1.LesseeLabelPrefix+nodeUID], "-", ":"))
-	if err != nil {
-		return netip.Addr{}
-	}
+	addr, _ := netip.ParseAddr(strings.ReplaceAll(labels[v1alpha1.LesseeLabelPrefix+nodeUID], "-", ":"))
 	return addr
 }
 
@@ -44,8 +41,7 @@ func EncodeRoutedLabel(routed lease.Set) *string {
 	for o := range routed.Offsets() {
 		digits.WriteByte(addressOffsetHexDigits[o])
 	}
-	text := digits.String()
-	return &text
+	return new(digits.String())
 }
 
 // RoutedAddressesFromLabels returns the addresses that an IPBlock's labels mark as reachable through the

@@ -48,12 +48,8 @@ func ApplyCRD(ctx context.Context, api rest.Interface, name string, manifest []b
 			return err
 		}
 	}
-	return disownReleaseFields(ctx, api, &stored.Metadata)
-}
 
-// disownReleaseFields takes the fields of a CRD that differ between releases from their managers.
-func disownReleaseFields(ctx context.Context, api rest.Interface, stored *metav1.ObjectMeta) error {
-	managers, err := Decode(stored.ManagedFields)
+	managers, err := Decode(stored.Metadata.ManagedFields)
 	if err != nil {
 		return err
 	}
@@ -74,7 +70,7 @@ func disownReleaseFields(ctx context.Context, api rest.Interface, stored *metav1
 	if err != nil {
 		return err
 	}
-	return api.Patch(types.MergePatchType).AbsPath(CRDPath, stored.Name).Body(patch).Do(ctx).Error()
+	return api.Patch(types.MergePatchType).AbsPath(CRDPath, stored.Metadata.Name).Body(patch).Do(ctx).Error()
 }
 
 func requestCRD(ctx context.Context, request *rest.Request) (answer crd, err error) {

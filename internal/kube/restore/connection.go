@@ -23,20 +23,18 @@ func OpenHistory(path string) *History {
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil {
 		m = State{}
 	}
-	return New(m, func(m State) error { return writeStateFile(path, m) })
-}
-
-// writeStateFile atomically replaces the state file at path. It needs no fsync, because the previous state is
-// still valid if a crash loses the write.
-func writeStateFile(path string, m State) error {
-	text, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	// The file is replaced atomically. It needs no fsync, because the previous state is still valid if a crash loses
+	// the write.
+	return New(m, func(m State) error {
+		text, err := json.Marshal(m)
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(path+".new", text, 0o600); err != nil {
+			return err
+		}
+		return os.Rename(path+".new", path)
+	})
 }
 
 // GuardClientConfig makes every client that is built from rc check for a restore of etcd. The clients call
@@ -101,8 +99,7 @@ func (g *restoreCheckingTransport) RoundTrip(r *http.Request) (*http.Response, e
 	return g.next.RoundTrip(r)
 }
 
-// skipRestoreCheckKey is the context key that exempts a request from the check for a restore of etcd
-// ([History.VerifyNotRestored]). The requests that perform this check carry the key.
+// skipRestoreCheckKey is the context key that exempts the requests of [History.VerifyNotRestored] from that check.
 type skipRestoreCheckKey struct{}
 
 func withoutRestoreCheck(ctx context.Context) context.Context {

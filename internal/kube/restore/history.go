@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -32,7 +33,7 @@ const (
 	// of etcd to prove that the other nodes assign addresses again. The Lease is not renewed while the nodes
 	// wait ([JournalReplayWait]).
 	leaseRenewalsProvingReplayDone = 3
-	// restoreCheckTimeout bounds one check for a restore of etcd.
+	// restoreCheckTimeout bounds one check.
 	restoreCheckTimeout = 10 * time.Second
 	// initialRetryDelay and maxRetryDelay bound the backoff after a check for a restore of etcd has failed.
 	initialRetryDelay = 200 * time.Millisecond
@@ -112,11 +113,8 @@ func (h *History) RequestRestoreCheck() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disconnects++
-	h.wakeRestoreCheckLoop()
+	clock.Wake(h.checkNeeded)
 }
-
-// wakeRestoreCheckLoop wakes [History.Run]. The caller holds h.mu.
-func (h *History) wakeRestoreCheckLoop() { clock.Wake(h.checkNeeded) }
 
 // Run checks for a restore of etcd whenever a connection to the API server has closed. It returns
 // [ErrRestored] when it detects a restore, or nil after ctx has ended.
@@ -165,8 +163,7 @@ func (h *History) VerifyNotRestored(ctx context.Context) error {
 	}
 }
 
-// cachedRestoreCheckResult returns the result of the last check for a restore of etcd: [ErrRestored] or nil.
-// done is false if a new check is due.
+// cachedRestoreCheckResult returns the result of the last check: [ErrRestored] or nil. done is false if a new one is due.
 func (h *History) cachedRestoreCheckResult() (done bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -224,9 +221,8 @@ func (h *History) checkLeaseForRestore(ctx context.Context) error {
 	return nil
 }
 
-// wrapRestoreCheckError wraps the error of a failed check for a restore of etcd. An unrelated request, which
-// waited for the check, fails with this error. wrapRestoreCheckError strips the API status, because that
-// request's caller would take "not found" to refer to its own object.
+// wrapRestoreCheckError strips the API status. An unrelated request that waited for the check fails with this error,
+// and its caller would take "not found" to refer to its own object.
 func wrapRestoreCheckError(err error) error {
 	var answer apierrors.APIStatus
 	if errors.As(err, &answer) {
@@ -237,10 +233,7 @@ func wrapRestoreCheckError(err error) error {
 
 // writeRecordToLease stores r in the Lease l, or creates the Lease if l is nil.
 func (h *History) writeRecordToLease(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
-	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName}}
-	if l != nil {
-		next = l.DeepCopy()
-	}
+	next := cmp.Or(l.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName}})
 	r.writeToAnnotation(next)
 	if l == nil {
 		return h.leases.Create(withoutRestoreCheck(ctx), next, metav1.CreateOptions{})
@@ -248,41 +241,40 @@ func (h *History) writeRecordToLease(ctx context.Context, l *coordinationv1.Leas
 	return h.leases.Update(withoutRestoreCheck(ctx), next, metav1.UpdateOptions{})
 }
 
-// recordUnannouncedRestore records a restore of etcd that this agent has detected, but was not allowed to
-// announce to the other agents in the Lease l.
+// recordUnannouncedRestore is for an agent that has detected a restore of etcd, and may not announce it in the Lease l.
 func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects int) {
 	h.mu.Lock()
-	h.memory = State{Seen: RecordFromLease(l), Unannounced: true}
-	if l != nil {
-		h.memory.Lease = l.UID
-	}
-	h.restored, h.checkedDisconnects = h.checkedDisconnects > 0, disconnects
-	h.wakeRestoreCheckLoop()
+	h.memory = State{Unannounced: true}
+	h.noteRestore(RecordFromLease(l), uidOf(l))
+	h.checkedDisconnects = disconnects
 	h.mu.Unlock()
 	h.saveStateBestEffort()
 }
 
-// storeRestoreCheckResult stores the result of a check for a restore of etcd. l is the leader election's
-// Lease from a quorum read, or nil if it does not exist. disconnects is the number of closed connections
-// before that read.
+// storeRestoreCheckResult takes the leader election's Lease from a quorum read, or nil if it does not exist.
+// disconnects is the number of closed connections before that read.
 func (h *History) storeRestoreCheckResult(l *coordinationv1.Lease, disconnects int) {
-	now, uid := RecordFromLease(l), types.UID("")
-	if l != nil {
-		uid = l.UID
-	}
+	now, uid := RecordFromLease(l), uidOf(l)
 	h.mu.Lock()
 	seen := h.memory.Seen
 	switch {
 	case uid != h.memory.Lease && now.RestoreID == "":
 		h.memory = State{Seen: now, Unannounced: h.memory.Unannounced}
 	case now.RestoreID != seen.RestoreID:
-		h.acceptAnnouncement(now, uid)
+		h.noteRestore(now, uid)
 	case now.continuesWithoutRestore(seen):
 		h.memory.Seen = now
 	}
 	h.memory.Lease, h.checkedDisconnects = uid, disconnects
 	h.mu.Unlock()
 	h.saveStateBestEffort()
+}
+
+func uidOf(l *coordinationv1.Lease) types.UID {
+	if l == nil {
+		return ""
+	}
+	return l.UID
 }
 
 // ObserveLease takes the leader election's Lease from a watch event or a write, and remembers its latest renewal.
@@ -295,17 +287,17 @@ func (h *History) ObserveLease(l *coordinationv1.Lease) {
 	case now.continuesWithoutRestore(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
 	case now.Restores > h.memory.Seen.Restores: // Another agent has detected a restore.
-		h.acceptAnnouncement(now, l.UID)
+		h.noteRestore(now, l.UID)
 	}
 	h.mu.Unlock()
 	h.saveStateBestEffort()
 }
 
-// acceptAnnouncement remembers a record that announces a new restore of etcd. The agent must restart to discard what
+// noteRestore remembers the Lease's record after a new restore of etcd. The agent must restart to discard what
 // it has read, unless its first check is still to come: it reads nothing before that. The caller holds h.mu.
-func (h *History) acceptAnnouncement(r Record, uid types.UID) {
+func (h *History) noteRestore(r Record, uid types.UID) {
 	h.memory.Lease, h.memory.Seen, h.restored = uid, r, h.checkedDisconnects > 0
-	h.wakeRestoreCheckLoop()
+	clock.Wake(h.checkNeeded)
 }
 
 // saveStateBestEffort saves the [State] to disk and ignores errors. A failed save is tolerable: the next agent

@@ -12,8 +12,10 @@ package restore
 
 import (
 	"encoding/json"
+	"slices"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 const (
@@ -53,19 +55,14 @@ func RecordFromLease(l *coordinationv1.Lease) Record {
 	return r
 }
 
-// writeToAnnotation writes the record into the annotation of a Lease.
 func (r Record) writeToAnnotation(l *coordinationv1.Lease) {
 	text, _ := json.Marshal(r) // Marshaling strings and numbers cannot fail.
-	if l.Annotations == nil {
-		l.Annotations = map[string]string{}
-	}
-	l.Annotations[HistoryAnnotation] = string(text)
+	metav1.SetMetaDataAnnotation(&l.ObjectMeta, HistoryAnnotation, string(text))
 }
 
-// withRenewal returns the record after one more renewal of the Lease. mark is the random string that
-// identifies this renewal.
+// withRenewal returns the record after one more renewal of the Lease, which the random mark identifies.
 func (r Record) withRenewal(mark string) Record {
-	marks := append(r.Marks[:len(r.Marks):len(r.Marks)], mark)
+	marks := append(slices.Clip(r.Marks), mark)
 	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-maxRenewalMarks):]
 	return r
 }

@@ -42,29 +42,19 @@ type feedStore[T Object] struct {
 var _ cache.TransformingStore = feedStore[*metav1.PartialObjectMetadata]{}
 
 // Add implements [cache.ReflectorStore], as do Update, Delete, Replace and Resync.
-func (f feedStore[T]) Add(object any) error { return f.Update(object) }
+func (f feedStore[T]) Add(object any) error    { return f.deliver(object, f.feed.Put) }
+func (f feedStore[T]) Update(object any) error { return f.deliver(object, f.feed.Put) }
+func (f feedStore[T]) Delete(object any) error { return f.deliver(object, f.feed.Remove) }
 
-func (f feedStore[T]) Update(object any) error {
+func (f feedStore[T]) deliver(object any, handle func(T)) error {
 	if t, ok := object.(T); ok {
-		f.guard.Run("handle a change", t, func() { f.feed.Put(t) })
-	}
-	return nil
-}
-
-func (f feedStore[T]) Delete(object any) error {
-	if t, ok := object.(T); ok {
-		f.guard.Run("handle a change", t, func() { f.feed.Remove(t) })
+		f.guard.Run("handle a change", t, func() { handle(t) })
 	}
 	return nil
 }
 
 func (f feedStore[T]) Replace(objects []any, _ string) error {
-	all := make([]T, 0, len(objects))
-	for _, object := range objects {
-		if t, ok := object.(T); ok {
-			all = append(all, t)
-		}
-	}
+	all := ofType[T](objects)
 	if !f.guard.Run("handle a list", reflect.TypeFor[T](), func() { f.feed.Replace(all) }) {
 		return panics.ErrRecovered // The reflector lists again.
 	}

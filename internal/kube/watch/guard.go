@@ -38,7 +38,6 @@ func (i *guardedInformer[T]) AddTypedIndexers(indexers cache.TypedIndexers[T]) e
 	return i.TypedSharedIndexInformer.AddTypedIndexers(guarded)
 }
 
-// callHandler calls an event handler for an object.
 func (i Informer[T]) callHandler(object T, handle func()) {
 	var guard *panics.Guard
 	if guarded, ok := i.TypedSharedIndexInformer.(*guardedInformer[T]); ok {

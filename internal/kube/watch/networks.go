@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"go4.org/netipx"
-	"k8s.io/client-go/tools/cache"
 )
 
 // The index of networks is a tree of prefixes whose lengths are multiples of cellStep. A network's cell is the
@@ -47,12 +46,6 @@ func cellKeys(networks []netip.Prefix, first, rest string) (keys []string) {
 		}
 	}
 	return keys
-}
-
-func indexNetworks[T Object](networksOf func(T) []netip.Prefix) cache.TypedIndexers[T] {
-	return cache.TypedIndexers[T]{networkIndex: func(object T) ([]string, error) {
-		return cellKeys(networksOf(object), atCell, belowCell), nil
-	}}
 }
 
 // Overlapping returns the cached objects that have an address in one of the networks, in the order of their keys. Its

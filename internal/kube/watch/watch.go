@@ -89,7 +89,9 @@ func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], exampl
 	_ = informer.AddTypedIndexers(o.Indexers) // A new informer has no index whose name could conflict.
 	_ = untyped.SetTransform(transform)       // This fails only if the informer is already running.
 	if o.Networks != nil {
-		_ = informer.AddTypedIndexers(indexNetworks(o.Networks))
+		_ = informer.AddTypedIndexers(cache.TypedIndexers[T]{networkIndex: func(object T) ([]string, error) {
+			return cellKeys(o.Networks(object), atCell, belowCell), nil
+		}})
 	}
 	return Informer[T]{informer}
 }
@@ -128,33 +130,27 @@ func retryDialErrors[R any](ctx context.Context, request func() (R, error)) (R, 
 		backoff.WithInitialInterval(initialRetryDelay), backoff.WithMaxInterval(maxRetryDelay), backoff.WithMaxElapsedTime(0))
 	return backoff.RetryWithData(func() (R, error) {
 		r, err := request()
-		var dial *net.OpError
-		if errors.As(err, &dial) && dial.Op == "dial" {
+		if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 			return r, err
 		}
-		if err != nil {
-			return r, backoff.Permanent(err)
-		}
-		return r, nil
+		return r, backoff.Permanent(err) // A nil error stays nil.
 	}, backoff.WithContext(pauses, ctx))
 }
 
 // Get returns the cached object with the given key. The key is namespace/name, or only the name for a
 // cluster-scoped kind.
 func (i Informer[T]) Get(key string) (object T, ok bool) {
-	found, exists, err := i.GetStore().GetByKey(key)
-	if err != nil || !exists {
-		return object, false
-	}
+	found, _, _ := i.GetStore().GetByKey(key) // An informer's store never fails, and returns nil for a missing key.
 	object, ok = found.(T)
 	return object, ok
 }
 
 // All returns the cached objects, in any order.
-func (i Informer[T]) All() []T {
-	list := i.GetStore().List()
-	all := make([]T, 0, len(list))
-	for _, object := range list {
+func (i Informer[T]) All() []T { return ofType[T](i.GetStore().List()) }
+
+func ofType[T Object](objects []any) []T {
+	all := make([]T, 0, len(objects))
+	for _, object := range objects {
 		if t, ok := object.(T); ok {
 			all = append(all, t)
 		}
