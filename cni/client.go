@@ -109,7 +109,7 @@ func (c *Client) sendWithRetries(ctx context.Context, method, path string, reque
 	return last
 }
 
-// sendOnce also validates an answer that has a method for that.
+// sendOnce sends the request and decodes the answer. It validates the answer if its type has a method for that.
 func (c *Client) sendOnce(ctx context.Context, method, path string, body []byte, answer any) error {
 	response, err := roundTrip(ctx, c.Socket, method, path, body)
 	if err != nil {

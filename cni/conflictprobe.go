@@ -96,6 +96,7 @@ func conflictsOrGatewayError(answer *AddResult, findings []detect.Finding) (conf
 			conflicts = append(conflicts, Conflict{Address: f.Addr, MAC: f.UsedBy.String()})
 		}
 		if f.NoGateway {
+			// Only the answer's addresses were probed.
 			a := answer.Addresses[slices.IndexFunc(answer.Addresses, func(a Address) bool { return a.Prefix.Addr() == f.Addr })]
 			silent = append(silent, fmt.Sprintf("%s of pool %s", a.Gateway, a.Pool))
 		}

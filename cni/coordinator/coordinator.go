@@ -91,7 +91,7 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	defer node.close()
 	defer pod.close()
 	nic, err := linkByNameOrNil(pod, args.IfName)
-	if nic != nil { // The planner reports a missing interface.
+	if err == nil && nic != nil { // The planner reports a missing interface.
 		err = pod.setLinkUp(new(linkFromNetlink(nic)))
 	}
 	if err != nil {

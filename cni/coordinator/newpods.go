@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -53,5 +52,10 @@ func summarizeRequest(f requestFile, cluster *cni.Coordination) (lacksCIDRs, dif
 // WaitsForCIDRs reports whether a pod has started without routes to Services, and the cluster's CIDRs were
 // still unknown at the last call of Look.
 func (u *Upkeep) WaitsForCIDRs() bool {
-	return !u.clusterKnown && slices.Contains(slices.Collect(maps.Values(u.lacksCIDRs)), true)
+	for _, lacks := range u.lacksCIDRs {
+		if lacks && !u.clusterKnown {
+			return true
+		}
+	}
+	return false
 }
