@@ -109,7 +109,8 @@ func listNames(ctx context.Context, r *reader.Reader, namespace, kind, prefix st
 	if !isNamespaced {
 		namespace = ""
 	}
-	for _, object := range r.ListMetadata(ctx, resource, namespace) {
+	objects, _ := r.ListMetadata(ctx, resource, namespace)
+	for _, object := range objects {
 		if names = append(names, prefix+object.Name); kind == networks {
 			names = append(names, object.Namespace+"/"+object.Name)
 		}

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -84,33 +84,41 @@ func (r *Reader) forEachAgent(ctx context.Context, agents []*corev1.Pod, ask fun
 	_ = calls.Wait() // No call returns an error.
 }
 
-// FetchJournal returns the journal of an agent.
-func (r *Reader) FetchJournal(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
-	text, err := r.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
-	if err != nil {
-		return nil, err
-	}
+func (r *Reader) fetchJournal(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	entries := []view.JournalEntry{}
-	if err := json.Unmarshal(text, &entries); err != nil {
-		return nil, fmt.Errorf("the agent of node %s sends no journal: %w", agent.Spec.NodeName, err)
-	}
-	return entries, nil
+	err := r.askAgent(ctx, agent, AgentContainer, "journal", &entries, withSocket(agent, "journal", "--output", "json")...)
+	return entries, err
 }
 
-// RunCLIInAgentPod runs a subcommand of `holdfast` that talks to the agent, and returns its output.
-func (r *Reader) RunCLIInAgentPod(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
-	return r.runBesideAgent(ctx, agent, AgentContainer, slices.Concat(command[:1], agentSocketFlag(agent), command[1:])...)
+// DescribeNodes returns the links of the nodes whose agents answer.
+func (r *Reader) DescribeNodes(ctx context.Context, agents []*corev1.Pod) map[string]nodeinfo.Links {
+	var mu sync.Mutex
+	byNode := map[string]nodeinfo.Links{}
+	r.forEachAgent(ctx, agents, func(ctx context.Context, agent *corev1.Pod) {
+		var node nodeinfo.Node
+		if r.askAgent(ctx, agent, AgentContainer, "description", &node, "describe-node", "--links") == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			byNode[agent.Spec.NodeName] = node.Links
+		}
+	})
+	return byNode
 }
 
-// describeNode returns the links of an agent's node.
-func (r *Reader) describeNode(ctx context.Context, agent *corev1.Pod) (nodeinfo.Links, error) {
-	var node nodeinfo.Node
-	text, err := r.runBesideAgent(ctx, agent, AgentContainer, "describe-node", "--links")
-	if err == nil {
-		err = json.Unmarshal(text, &node)
+// askAgent decodes the output of [Reader.runBesideAgent]. what names that output in an error.
+func (r *Reader) askAgent(ctx context.Context, agent *corev1.Pod, container, what string, into any, args ...string) error {
+	text, err := r.runBesideAgent(ctx, agent, container, args...)
+	if err != nil {
+		return err
 	}
-	return node.Links, err
+	if err := json.Unmarshal(text, into); err != nil {
+		return fmt.Errorf("the agent of node %s sends no %s: %w", agent.Spec.NodeName, what, err)
+	}
+	return nil
 }
+
+// errAgentTimeout is in the error about an agent that does not answer in time.
+var errAgentTimeout = errors.New("does not answer")
 
 // runBesideAgent runs a subcommand of `holdfast` in a container of an agent's pod, and returns its output.
 func (r *Reader) runBesideAgent(ctx context.Context, agent *corev1.Pod, container string, args ...string) ([]byte, error) {
@@ -124,17 +132,36 @@ func (r *Reader) runBesideAgent(ctx context.Context, agent *corev1.Pod, containe
 	case apierrors.IsForbidden(err):
 		return nil, &forbiddenError{fmt.Sprintf("the journals of agents (it takes the right to exec into pods of %s)", agent.Namespace)}
 	case ctx.Err() != nil:
-		return nil, &agentTimeoutError{node, r.agentTimeout()}
+		return nil, fmt.Errorf("the agent of node %s %w within %s, which --request-timeout extends", node, errAgentTimeout, r.agentTimeout())
 	}
 	return nil, fmt.Errorf("the agent of node %s does not answer: %w", node, err)
 }
 
-// RunCLI runs a subcommand of `holdfast` in a container that has Holdfast's image, and returns its output. If the
-// command fails, the error is what it has printed.
+// RunCLI runs a subcommand of `holdfast` in a container that has Holdfast's image, as `kubectl exec` does, and returns
+// its output. If the command fails, the error is what it has printed.
 func (r *Reader) RunCLI(ctx context.Context, pod *corev1.Pod, container string, args ...string) ([]byte, error) {
+	request := r.kube.REST().Post().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "exec").
+		Param("container", container).Param("stdout", "true").Param("stderr", "true").Param("command", ImageCLI)
+	for _, word := range args {
+		request.Param("command", word)
+	}
+	websocket, err := remotecommand.NewWebSocketExecutor(r.config, http.MethodGet, request.URL().String())
+	if err != nil {
+		return nil, err
+	}
+	spdy, err := remotecommand.NewSPDYExecutor(r.config, http.MethodPost, request.URL())
+	if err != nil {
+		return nil, err
+	}
+	both, err := remotecommand.NewFallbackExecutor(websocket, spdy, func(err error) bool {
+		return httpstream.IsUpgradeFailure(err) || httpstream.IsHTTPSProxyError(err)
+	})
+	if err != nil {
+		return nil, err
+	}
+
 	var out, errOut bytes.Buffer
-	err := r.execInPod(ctx, pod, container, append([]string{ImageCLI}, args...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
-	switch {
+	switch err = both.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut}); {
 	case err == nil:
 		return out.Bytes(), nil
 	case ctx.Err() == nil && errOut.Len() > 0:
@@ -143,54 +170,15 @@ func (r *Reader) RunCLI(ctx context.Context, pod *corev1.Pod, container string, 
 	return nil, err
 }
 
-// agentTimeoutError means that an agent does not answer in time.
-type agentTimeoutError struct {
-	node  string
-	after time.Duration
-}
-
-func (e *agentTimeoutError) Error() string {
-	return fmt.Sprintf("the agent of node %s does not answer within %s, which --request-timeout extends", e.node, e.after)
-}
-
-// agentSocketFlag returns the agent's --socket argument, or nil if the agent uses the default socket.
-func agentSocketFlag(agent *corev1.Pod) []string {
+// withSocket returns the arguments for a subcommand of `holdfast` that talks to the agent, whose socket may not be the
+// default one.
+func withSocket(agent *corev1.Pod, command string, args ...string) []string {
 	for _, c := range agent.Spec.Containers {
 		for _, arg := range c.Args {
 			if c.Name == AgentContainer && strings.HasPrefix(arg, "--socket=") {
-				return []string{arg}
+				return append([]string{command, arg}, args...)
 			}
 		}
 	}
-	return nil
-}
-
-// execInPod runs a command in a container, as `kubectl exec` does.
-func (r *Reader) execInPod(ctx context.Context, pod *corev1.Pod, container string, command []string, streams remotecommand.StreamOptions) error {
-	request := r.kube.REST().Post().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "exec").
-		Param("container", container).Param("stdout", "true").Param("stderr", "true")
-	for _, word := range command {
-		request.Param("command", word)
-	}
-	websocket, err := remotecommand.NewWebSocketExecutor(r.config, http.MethodGet, request.URL().String())
-	if err != nil {
-		return err
-	}
-	spdy, err := remotecommand.NewSPDYExecutor(r.config, http.MethodPost, request.URL())
-	if err != nil {
-		return err
-	}
-	both, err := remotecommand.NewFallbackExecutor(websocket, spdy, func(err error) bool {
-		return httpstream.IsUpgradeFailure(err) || httpstream.IsHTTPSProxyError(err)
-	})
-	if err != nil {
-		return err
-	}
-	return both.StreamWithContext(ctx, streams)
-}
-
-// isForbidden reports whether err means that the operator lacks an RBAC permission.
-func isForbidden(err error) bool {
-	_, ok := errors.AsType[*forbiddenError](err)
-	return ok
+	return append([]string{command}, args...)
 }

@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
@@ -141,14 +140,13 @@ func (b *auditBuilder) addJournals(ctx context.Context) {
 	})
 }
 
-// fetchJournalUnlessTimedOutBefore is like FetchJournal, but fails at once for an agent that has timed out before.
 func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	if silent, ok := r.timedOutAgents.Load(agent.Spec.NodeName); ok {
-		return nil, silent.(*agentTimeoutError)
+		return nil, silent.(error)
 	}
-	entries, err := r.FetchJournal(ctx, agent)
-	if silent, ok := errors.AsType[*agentTimeoutError](err); ok {
-		r.timedOutAgents.Store(agent.Spec.NodeName, silent)
+	entries, err := r.fetchJournal(ctx, agent)
+	if errors.Is(err, errAgentTimeout) {
+		r.timedOutAgents.Store(agent.Spec.NodeName, err)
 	}
 	return entries, err
 }
@@ -158,10 +156,10 @@ func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *co
 func (b *auditBuilder) addVirtualMachineNames(ctx context.Context) {
 	machines := map[string]bool{}
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
-		client := b.metadata.Resource(schema.GroupVersionResource{Group: "kubevirt.io", Version: "v1", Resource: resource})
-		stored, err := listOnce[*metav1.PartialObjectMetadata](ctx, b.snapshot, selected{kind: resource}, client.List)
+		stored, err := b.ListMetadata(ctx, schema.GroupVersionResource{Group: "kubevirt.io", Version: "v1", Resource: resource}, "")
 		if err != nil && !apierrors.IsNotFound(err) {
-			if b.servesGroup(ctx, "kubevirt.io") { // A missing right says nothing about whether KubeVirt is installed.
+			// A missing right says nothing about whether KubeVirt is installed.
+			if !apierrors.IsNotFound(b.kube.REST().Get().AbsPath("/apis/kubevirt.io").Do(ctx).Error()) {
 				b.recordUnchecked("virtual machines", b.explainAPIError(resource, err))
 			}
 			return
@@ -173,12 +171,6 @@ func (b *auditBuilder) addVirtualMachineNames(ctx context.Context) {
 	b.records.Machines = machines
 }
 
-// servesGroup reports whether the API server may have an API group.
-func (r *Reader) servesGroup(ctx context.Context, group string) bool {
-	return !apierrors.IsNotFound(r.kube.REST().Get().AbsPath("/apis", group).Do(ctx).Error())
-}
-
-// addSubnets adds the subnets and their applications.
 func (b *auditBuilder) addSubnets(ctx context.Context, settings *settings) {
 	if !settings.subnets.EnableSubnets {
 		return
@@ -187,7 +179,7 @@ func (b *auditBuilder) addSubnets(ctx context.Context, settings *settings) {
 	v.Pools = byName(b.records.StoredPools)
 	subnets, err := b.subnets(ctx)
 	if v.Subnets, err = byName(subnets), b.explainAPIError("SpiderSubnets", err); err == nil {
-		err = l.loadAddressUseAndApplications(ctx, v)
+		err = l.loadUseOfSubnets(ctx, v, true)
 	}
 	hasSubnets := slices.ContainsFunc(b.records.Pools, func(p view.Pool) bool { return p.Subnet != "" })
 	switch {
@@ -198,7 +190,6 @@ func (b *auditBuilder) addSubnets(ctx context.Context, settings *settings) {
 	}
 }
 
-// addPoolsOfNetworks adds which pools the networks name.
 func (b *auditBuilder) addPoolsOfNetworks(ctx context.Context, settings *settings) {
 	networks, err := b.networks(ctx, "")
 	b.recordUnchecked("the pools of networks", b.explainAPIError("NetworkAttachmentDefinitions", err))

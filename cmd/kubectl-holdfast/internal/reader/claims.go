@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
-// loadResourceAndIPAMClaims reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a
-// warning for the operator.
+// loadResourceAndIPAMClaims reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a warning.
 func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, pod *corev1.Pod) why.PodNICsAndIPAMClaims {
 	resources := why.PodNICsAndIPAMClaims{IPAMClaims: map[string]*ipamclaim.IPAMClaim{}}
 	for _, ref := range pod.Spec.ResourceClaims {
@@ -39,8 +38,7 @@ func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, po
 	return resources
 }
 
-// fetchResourceClaim reads a pod's ResourceClaim, or its template if the ResourceClaim has not been created
-// yet.
+// fetchResourceClaim reads a pod's ResourceClaim, or the template of one that has not been created yet.
 func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
 	read := func(kind, name string, into any) error {
 		if o := l.files.Find(schema.GroupKind{Group: "resource.k8s.io", Kind: kind}, pod.Namespace, name); o != nil {
@@ -48,11 +46,10 @@ func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *core
 			return json.Unmarshal(text, into)
 		}
 		resource := strings.ToLower(kind) + "s"
-		result := l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name).Do(ctx)
-		if err := result.Error(); err != nil {
+		text, err := sendRequest(ctx, l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name))
+		if err != nil {
 			return err
 		}
-		text, _ := result.Raw()
 		return json.Unmarshal(text, into)
 	}
 	for _, made := range pod.Status.ResourceClaimStatuses {

@@ -2,16 +2,15 @@ package reader
 
 import (
 	"context"
-	"errors"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/export"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
@@ -25,16 +24,12 @@ type ExportNeeds struct {
 // A missing permission is an error, because the export would be incomplete.
 // Only the permission for subnets may be missing, as it is in roles that were written for an earlier release.
 func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs ExportNeeds) (*export.Objects, error) {
-	client, err := dynamic.NewForConfig(r.config)
-	if err != nil {
-		return nil, err
-	}
 	o := &export.Objects{Namespace: namespace}
 	listInto := func(into *[]*unstructured.Unstructured, of schema.GroupVersionResource, namespace string) error {
-		return r.explainAPIError(of.Resource, kube.ForEachListed(ctx, client.Resource(of).Namespace(namespace).List, metav1.ListOptions{},
+		return r.explainAPIError(of.Resource, kube.ForEachListed(ctx, r.untyped.Resource(of).Namespace(namespace).List, metav1.ListOptions{},
 			func(u *unstructured.Unstructured) { *into = append(*into, u) }))
 	}
-	spiderpool := schema.GroupVersion{Group: "spiderpool.spidernet.io", Version: "v2beta1"}
+	spiderpool := v2beta1.GroupVersion()
 	calls := []func() error{
 		func() error { return listInto(&o.Pools, spiderpool.WithResource("spiderippools"), "") },
 		func() error { return listInto(&o.Reservations, spiderpool.WithResource("spiderreservedips"), "") },
@@ -59,7 +54,7 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 	if !needs.Manifests {
 		return o, runParallel(calls...)
 	}
-	err = runParallel(append(calls,
+	return o, runParallel(append(calls,
 		func() error {
 			err := ignoreMissingKind(listInto(&o.Subnets, spiderpool.WithResource("spidersubnets"), ""))
 			if o.SubnetsHidden = isForbidden(err); o.SubnetsHidden {
@@ -76,13 +71,4 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 			o.IPAMClaims, err = r.api.IPAMClaims(ctx, namespace, metav1.ListOptions{})
 			return ignoreMissingKind(r.explainAPIError("ipamclaims", err))
 		})...)
-	return o, err
-}
-
-// ignoreMissingKind returns nil if the error says that the cluster lacks a CRD.
-func ignoreMissingKind(err error) error {
-	if errors.Is(err, ErrNotInstalled) {
-		return nil
-	}
-	return err
 }

@@ -2,7 +2,6 @@ package reader
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -79,11 +78,7 @@ func (r *Reader) fetchNodeHistory(ctx context.Context, agent *corev1.Pod, addr n
 		ctx, cancel = context.WithTimeout(ctx, unreadyAgentTimeout)
 		defer cancel()
 	}
-	text, err := r.RunCLIInAgentPod(ctx, agent, "history", "--output", "json", addr.String())
-	if err != nil {
-		return history, err
-	}
-	err = json.Unmarshal(text, &history)
+	err = r.askAgent(ctx, agent, AgentContainer, "history", &history, withSocket(agent, "history", "--output", "json", addr.String())...)
 	return history, err
 }
 
@@ -106,7 +101,6 @@ func isReportedUnready(pod *corev1.Pod) bool {
 	})
 }
 
-// formatNodeNames names the first nodes of a list, and counts the others.
 func formatNodeNames(nodes []string) string {
 	if more := len(nodes) - maxNodesInWarning; more > 0 {
 		return fmt.Sprintf("%s and %d more nodes (-o json lists all)", strings.Join(nodes[:maxNodesInWarning], ", "), more)

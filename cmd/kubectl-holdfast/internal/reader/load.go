@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
@@ -43,7 +44,7 @@ type addressRecordsLoader struct {
 	mu    sync.Mutex
 	found AddressRecords
 	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
-	askedNodes map[string]bool
+	askedNodes sets.Set[string]
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
 	files *manifest.Files
 	// endpointsByNamespace holds the SpiderEndpoints by name, for each namespace that listEndpointsOnce has read.
@@ -51,8 +52,7 @@ type addressRecordsLoader struct {
 }
 
 func newAddressRecordsLoader(r *Reader, addrs ...netip.Addr) *addressRecordsLoader {
-	found := AddressRecords{Addresses: addrs}
-	return &addressRecordsLoader{Reader: r, found: found, askedNodes: map[string]bool{}}
+	return &addressRecordsLoader{Reader: r, found: AddressRecords{Addresses: addrs}, askedNodes: sets.New[string]()}
 }
 
 // runParallel calls the functions concurrently, and returns the first error.
@@ -65,15 +65,7 @@ func runParallel(calls ...func() error) error {
 	return group.Wait()
 }
 
-// updateRecordsUnderLock locks the mutex and calls store, which may change the records that were read so far.
-func (l *addressRecordsLoader) updateRecordsUnderLock(store func(*AddressRecords)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	store(&l.found)
-}
-
-// turnForbiddenIntoWarning records a Forbidden error as a warning for the operator. It then returns nil, so
-// that the command continues with the readable records. Any other error is returned with an explanation.
+// turnForbiddenIntoWarning lets the command continue with the readable records. It explains any other error.
 func (l *addressRecordsLoader) turnForbiddenIntoWarning(what string, err error) error {
 	err = l.explainAPIError(what, err)
 	if !isForbidden(err) {
@@ -84,19 +76,22 @@ func (l *addressRecordsLoader) turnForbiddenIntoWarning(what string, err error) 
 }
 
 func (l *addressRecordsLoader) addWarning(err error) {
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		if text := err.Error(); !slices.Contains(f.Warnings, text) {
-			f.Warnings = append(f.Warnings, text)
-		}
-	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if text := err.Error(); !slices.Contains(l.found.Warnings, text) {
+		l.found.Warnings = append(l.found.Warnings, text)
+	}
 }
 
 // store calls add under the lock if a list could be read. what names the list for the operator.
 func (l *addressRecordsLoader) store(what string, err error, add func()) error {
-	if err == nil {
-		l.updateRecordsUnderLock(func(*AddressRecords) { add() })
+	if err != nil {
+		return l.turnForbiddenIntoWarning(what, err)
 	}
-	return l.turnForbiddenIntoWarning(what, err)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	add()
+	return nil
 }
 
 // loadPools reads all SpiderIPPools and SpiderReservedIPs. It stores neither without the other.
@@ -112,7 +107,6 @@ func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
 	})
 }
 
-// loadBlocksOf reads the blocks that contain the addresses.
 func (l *addressRecordsLoader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 	var calls []func() error
 	seen := map[netip.Prefix]bool{}
@@ -124,7 +118,7 @@ func (l *addressRecordsLoader) loadBlocksOf(ctx context.Context, addrs []netip.A
 		seen[prefix] = true
 		calls = append(calls, func() error {
 			stored, err := l.kinds.IPBlocks().Get(ctx, lease.Name(prefix), metav1.GetOptions{})
-			if apierrors.IsNotFound(err) && l.explainAPIError("", err) != ErrNotInstalled {
+			if apierrors.IsNotFound(err) && !isUnknownKind(err) {
 				return l.store("IPBlocks", nil, func() { l.found.AddBlocks(nil) })
 			}
 			if err == nil {
@@ -149,12 +143,10 @@ func (l *addressRecordsLoader) loadBlocks(ctx context.Context, selector string) 
 	return l.store("IPBlocks", err, func() { l.found.AddBlocks(list) })
 }
 
-// loadJournals reads the journals of the nodes. An agent that does not answer causes a warning for the
-// operator, not an error.
-func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes ...string) error {
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return l.askedNodes[node] })
-	if len(nodes) == 0 {
-		return nil
+// loadJournals reads the journals of the nodes, each once. An agent that does not answer causes a warning.
+func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string) {
+	if nodes = sets.List(sets.New(nodes...).Difference(l.askedNodes)); len(nodes) == 0 {
+		return
 	}
 	one := ""
 	if len(nodes) == 1 {
@@ -163,43 +155,34 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes ...string
 	agents, err := l.AgentPodsByNode(ctx, one)
 	if err != nil {
 		l.addWarning(err)
-		return nil
+		return
 	}
 	var asked []*corev1.Pod
 	for _, node := range nodes {
-		if l.askedNodes[node] = true; agents[node] != nil {
+		if l.askedNodes.Insert(node); agents[node] != nil {
 			asked = append(asked, agents[node])
 		} else {
 			l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
 		}
 	}
-	l.forEachAgent(ctx, asked, l.loadJournal)
-	return nil
-}
-
-func (l *addressRecordsLoader) loadJournal(ctx context.Context, agent *corev1.Pod) {
-	entries, err := l.FetchJournal(ctx, agent)
-	if err != nil {
-		l.addWarning(err)
-		return
-	}
-	l.updateRecordsUnderLock(func(f *AddressRecords) {
-		if f.Journals == nil {
-			f.Journals = map[string][]view.JournalEntry{}
+	l.forEachAgent(ctx, asked, func(ctx context.Context, agent *corev1.Pod) {
+		entries, err := l.fetchJournal(ctx, agent)
+		if err != nil {
+			l.addWarning(err)
+			return
 		}
-		f.Journals[agent.Spec.NodeName] = entries
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.found.Journals == nil {
+			l.found.Journals = map[string][]view.JournalEntry{}
+		}
+		l.found.Journals[agent.Spec.NodeName] = entries
 	})
 }
 
-// loadEndpoints reads the named SpiderEndpoint. If name is empty, it reads all SpiderEndpoints of the
-// namespace.
+// loadEndpoints reads the named SpiderEndpoint, or all of the namespace if name is empty.
 func (l *addressRecordsLoader) loadEndpoints(ctx context.Context, namespace, name string) error {
 	return l.storeEndpoints(l.endpoints(ctx, namespace, named(name)))
-}
-
-// loadEndpointsOnNode reads the SpiderEndpoints of a node's pods.
-func (l *addressRecordsLoader) loadEndpointsOnNode(ctx context.Context, node string) error {
-	return l.storeEndpoints(l.endpointsOnNode(ctx, node))
 }
 
 func (l *addressRecordsLoader) storeEndpoints(list []*v2beta1.SpiderEndpoint, err error) error {
@@ -221,7 +204,6 @@ func addressesInPodStatus(pod *corev1.Pod) []holder.Evidence {
 	return nil
 }
 
-// loadStatefulSets reads the StatefulSets of a namespace.
 func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace string) error {
 	list, err := l.statefulSets(ctx, namespace)
 	return l.store("StatefulSets", err, func() { l.found.AddStatefulSets(list) })
@@ -234,7 +216,7 @@ func (l *addressRecordsLoader) loadAllNodes(ctx context.Context) error {
 
 // loadNamespaceLabels reads the labels of all namespaces. selectors names the objects that need them.
 func (l *addressRecordsLoader) loadNamespaceLabels(ctx context.Context, selectors string) error {
-	namespaces, err := l.namespaces(ctx)
+	namespaces, err := l.ListMetadata(ctx, corev1.SchemeGroupVersion.WithResource("namespaces"), "")
 	return l.store("all namespaces, which "+selectors+" select by their labels", err, func() {
 		l.found.NamespaceLabels = map[string]map[string]string{}
 		for _, n := range namespaces {

@@ -2,13 +2,11 @@ package reader
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -39,20 +37,6 @@ func (r *Reader) CheckMasters(ctx context.Context, choices []why.InterfacePoolCh
 	for i := range choices {
 		choices[i].SetErrorIfMasterIsMissing(links)
 	}
-}
-
-// DescribeNodes returns the links of the nodes whose agents answer.
-func (r *Reader) DescribeNodes(ctx context.Context, agents []*corev1.Pod) map[string]nodeinfo.Links {
-	var mu sync.Mutex
-	byNode := map[string]nodeinfo.Links{}
-	r.forEachAgent(ctx, agents, func(ctx context.Context, agent *corev1.Pod) {
-		if links, err := r.describeNode(ctx, agent); err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			byNode[agent.Spec.NodeName] = links
-		}
-	})
-	return byNode
 }
 
 // PodRefusal says why an attempt to give a pod its network has failed.

@@ -12,6 +12,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
@@ -27,8 +28,9 @@ type Reader struct {
 	api    *cluster.Client
 	kinds  *crds.Clients
 	kube   *kube.Clients
-	// metadata is the client for kinds that have no typed client here. It reads only object metadata.
+	// metadata and untyped are the clients for kinds that have no typed client here.
 	metadata metadata.Interface
+	untyped  dynamic.Interface
 	// timedOutAgents holds, by node name, the errors of agents that did not answer in time. An audit reads
 	// all journals several times, and waits only once for such an agent.
 	timedOutAgents *sync.Map
@@ -51,7 +53,11 @@ func New(config *rest.Config) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{config: config, api: api, kinds: api.Kinds(), kube: api.Kube(), metadata: others, timedOutAgents: &sync.Map{}, snapshot: &snapshot{}}, nil
+	untyped, err := dynamic.NewForConfigAndClient(config, client)
+	if err != nil {
+		return nil, err
+	}
+	return &Reader{config: config, api: api, kinds: api.Kinds(), kube: api.Kube(), metadata: others, untyped: untyped, timedOutAgents: &sync.Map{}, snapshot: &snapshot{}}, nil
 }
 
 // Again returns a Reader that sees the cluster as it is now.
@@ -90,13 +96,9 @@ func (r *Reader) explainAPIError(what string, err error) error {
 
 // isUnknownKind reports whether a 404 error means that the API server does not serve the requested kind.
 func isUnknownKind(err error) bool {
-	return apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) || !apiErrorNamesObject(err)
-}
-
-// apiErrorNamesObject reports whether the details of an API error name an object.
-func apiErrorNamesObject(err error) bool {
 	status := apierrors.APIStatus(nil)
-	return errors.As(err, &status) && status.Status().Details != nil && status.Status().Details.Name != ""
+	namesObject := errors.As(err, &status) && status.Status().Details != nil && status.Status().Details.Name != ""
+	return !namesObject || apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse)
 }
 
 // NotFoundError means that an object does not exist.
@@ -111,5 +113,17 @@ func (e *forbiddenError) Error() string {
 	return "you may not read " + e.what + ": ask an administrator of the cluster"
 }
 
-// collapseWhitespace joins the words of a text with single spaces, on one line.
 func collapseWhitespace(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+func isForbidden(err error) bool {
+	_, ok := errors.AsType[*forbiddenError](err)
+	return ok
+}
+
+// ignoreMissingKind returns nil if the error says that the cluster lacks a CRD.
+func ignoreMissingKind(err error) error {
+	if errors.Is(err, ErrNotInstalled) {
+		return nil
+	}
+	return err
+}

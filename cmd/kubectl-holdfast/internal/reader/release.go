@@ -2,7 +2,6 @@ package reader
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -25,20 +24,16 @@ func (r *Reader) ReleaseAddressOnNode(ctx context.Context, node string, addr net
 	if agent == nil {
 		return "", fmt.Errorf("node %s leases it and has no agent: once you are sure that the node is off, delete the Node or taint it with %s", node, corev1.TaintNodeOutOfService)
 	}
-	command := []string{"release", "--output", "json"}
+	command := withSocket(agent, "release", "--output", "json")
 	if dryRun {
 		command = append(command, "--dry-run")
-	}
-	text, err := r.RunCLIInAgentPod(ctx, agent, append(command, addr.String())...)
-	if err != nil {
-		return "", err
 	}
 	var result struct {
 		Released bool
 		Reason   string
 	}
-	if err := json.Unmarshal(text, &result); err != nil {
-		return "", fmt.Errorf("the agent of node %s sends no result: %w", node, err)
+	if err := r.askAgent(ctx, agent, AgentContainer, "result", &result, append(command, addr.String())...); err != nil {
+		return "", err
 	}
 	if !result.Released {
 		return "", errors.New(result.Reason)

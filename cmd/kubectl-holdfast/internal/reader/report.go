@@ -14,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 )
 
@@ -34,7 +33,18 @@ func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, con
 	daemons, _ := r.chartPods(ctx, "", chartSelector)
 	w := &bugReportWriter{Reader: r, safe: newRedactor(pools, daemons), add: add}
 	var calls sync.WaitGroup
-	calls.Go(func() { w.writeAllObjects(ctx) })
+	calls.Go(func() { listOf(r.pools(ctx)).write(w, "spiderippools") })
+	calls.Go(func() { listOf(r.reservations(ctx)).write(w, "spiderreservedips") })
+	calls.Go(func() { listOf(r.subnets(ctx)).write(w, "spidersubnets") })
+	calls.Go(func() { listOf(r.endpoints(ctx, "", "")).write(w, "spiderendpoints") })
+	calls.Go(func() { listOf(r.multusConfigs(ctx)).write(w, "spidermultusconfigs") })
+	calls.Go(func() { listOf(r.networks(ctx, "")).write(w, "network-attachment-definitions") })
+	calls.Go(func() { listOf(r.coordinators(ctx)).write(w, "spidercoordinators") })
+	calls.Go(func() { listOf(r.blocks(ctx, "")).write(w, "ipblocks") })
+	calls.Go(func() { listOf(r.pods(ctx, "", "", "")).write(w, "pods") })
+	calls.Go(func() { listOf(r.statefulSets(ctx, "")).write(w, "statefulsets") })
+	calls.Go(func() { listOf(r.nodes(ctx, "")).write(w, "nodes") })
+	calls.Go(func() { listOf(r.events(ctx, "", "type=Warning")).write(w, "events") })
 	calls.Go(func() {
 		settings, err := r.settings(ctx)
 		w.writeJSON("settings.json", w.safe.settings(settings.files), err)
@@ -47,18 +57,17 @@ func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, con
 	calls.Go(func() { w.writeStatus(ctx) })
 	calls.Wait()
 	slices.Sort(w.missing)
-	return w.missing, errors.Join(w.writeErrors...)
+	return w.missing, w.writeErr
 }
 
 // bugReportWriter collects the files of a bug report from concurrent reads.
 type bugReportWriter struct {
 	*Reader
-	safe    *redactor
-	mu      sync.Mutex
-	add     func(name string, content []byte) error
-	missing []string
-	// writeErrors are the errors from adding files to the bug report.
-	writeErrors []error
+	safe     *redactor
+	mu       sync.Mutex
+	add      func(name string, content []byte) error
+	missing  []string
+	writeErr error
 }
 
 func (w *bugReportWriter) writeFile(name string, content []byte, err error) {
@@ -68,9 +77,7 @@ func (w *bugReportWriter) writeFile(name string, content []byte, err error) {
 		w.missing = append(w.missing, name+": "+err.Error())
 		return
 	}
-	if err := w.add(name, content); err != nil {
-		w.writeErrors = append(w.writeErrors, err)
-	}
+	w.writeErr = errors.Join(w.writeErr, w.add(name, content))
 }
 
 func (w *bugReportWriter) writeJSON(name string, v any, err error) {
@@ -81,43 +88,16 @@ func (w *bugReportWriter) writeJSON(name string, v any, err error) {
 	w.writeFile(name, text, err)
 }
 
-// writeAllObjects writes a file for each kind of object.
-func (w *bugReportWriter) writeAllObjects(ctx context.Context) {
-	configs := func(ctx context.Context) ([]*v2beta1.SpiderMultusConfig, error) {
-		return listOnce[*v2beta1.SpiderMultusConfig](ctx, w.snapshot, selected{kind: "configs"}, w.kinds.MultusConfigs("").List)
-	}
-	var calls sync.WaitGroup
-	calls.Go(func() { w.writeObjects("spiderippools", listOf(w.pools(ctx))) })
-	calls.Go(func() { w.writeObjects("spiderreservedips", listOf(w.reservations(ctx))) })
-	calls.Go(func() { w.writeObjects("spidersubnets", listOf(w.subnets(ctx))) })
-	calls.Go(func() { w.writeObjects("spiderendpoints", listOf(w.endpoints(ctx, "", ""))) })
-	calls.Go(func() { w.writeObjects("spidermultusconfigs", listOf(configs(ctx))) })
-	calls.Go(func() { w.writeObjects("network-attachment-definitions", listOf(w.networks(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("spidercoordinators", listOf(w.coordinators(ctx))) })
-	calls.Go(func() { w.writeObjects("ipblocks", listOf(w.blocks(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("pods", listOf(w.pods(ctx, "", "", ""))) })
-	calls.Go(func() { w.writeObjects("statefulsets", listOf(w.statefulSets(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("nodes", listOf(w.nodes(ctx, ""))) })
-	calls.Go(func() { w.writeObjects("events", listOf(w.events(ctx, "", "type=Warning"))) })
-	calls.Wait()
-}
-
 // objectList has the objects of a kind, or the error of their list.
-type objectList struct {
-	items []metav1.Object
+type objectList[T metav1.Object] struct {
+	items []T
 	err   error
 }
 
-func listOf[T metav1.Object](objects []T, err error) objectList {
-	list := objectList{err: err}
-	for _, o := range objects {
-		list.items = append(list.items, o)
-	}
-	return list
-}
+func listOf[T metav1.Object](items []T, err error) objectList[T] { return objectList[T]{items, err} }
 
-// writeObjects writes the objects of a kind. A cluster may lack some kinds, and then has none of their objects.
-func (w *bugReportWriter) writeObjects(name string, list objectList) {
+// write writes the file of a kind. A cluster may lack some kinds, and then has none of their objects.
+func (list objectList[T]) write(w *bugReportWriter, name string) {
 	err := w.explainAPIError(name, list.err)
 	if name == "spidersubnets" || name == "network-attachment-definitions" {
 		err = ignoreMissingKind(err)
@@ -170,10 +150,10 @@ func (w *bugReportWriter) writeFilesOfDaemons(ctx context.Context) {
 	}
 	for file, fetch := range map[string]func(context.Context, *corev1.Pod) ([]byte, error){
 		"journal.json": func(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
-			return w.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
+			return w.runBesideAgent(ctx, agent, AgentContainer, withSocket(agent, "journal", "--output", "json")...)
 		},
 		"metrics.txt": func(ctx context.Context, agent *corev1.Pod) ([]byte, error) {
-			return w.RunCLIInAgentPod(ctx, agent, "metrics")
+			return w.runBesideAgent(ctx, agent, AgentContainer, withSocket(agent, "metrics")...)
 		},
 		"network.json": w.fetchNodeNetwork,
 	} {
@@ -192,13 +172,9 @@ func (r *Reader) fetchNodeNetwork(ctx context.Context, agent *corev1.Pod) ([]byt
 	if slices.ContainsFunc(agent.Spec.Containers, func(c corev1.Container) bool { return c.Name == networkContainer }) {
 		container = networkContainer
 	}
-	text, err := r.runBesideAgent(ctx, agent, container, "describe-node")
-	if err != nil {
-		return nil, err
-	}
 	var node nodeinfo.Node
-	if err := json.Unmarshal(text, &node); err != nil {
-		return nil, fmt.Errorf("the agent of node %s sends no description: %w", agent.Spec.NodeName, err)
+	if err := r.askAgent(ctx, agent, container, "description", &node, "describe-node"); err != nil {
+		return nil, err
 	}
 	node.RemoveSecrets()
 	return json.MarshalIndent(node, "", "  ")

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -97,9 +98,14 @@ func (r *Reader) nodes(ctx context.Context, fields string) ([]*corev1.Node, erro
 	return listOnce[*corev1.Node](ctx, r.snapshot, selected{kind: "nodes", fields: fields}, r.kube.Nodes().List)
 }
 
-func (r *Reader) namespaces(ctx context.Context) ([]*metav1.PartialObjectMetadata, error) {
-	client := r.metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces"))
-	return listOnce[*metav1.PartialObjectMetadata](ctx, r.snapshot, selected{kind: "namespaces"}, client.List)
+func (r *Reader) multusConfigs(ctx context.Context) ([]*v2beta1.SpiderMultusConfig, error) {
+	return listOnce[*v2beta1.SpiderMultusConfig](ctx, r.snapshot, selected{kind: "configs"}, r.kinds.MultusConfigs("").List)
+}
+
+// ListMetadata returns the metadata of the objects of a resource in a namespace.
+func (r *Reader) ListMetadata(ctx context.Context, resource schema.GroupVersionResource, namespace string) ([]*metav1.PartialObjectMetadata, error) {
+	key := selected{kind: "metadata of " + resource.String(), namespace: namespace}
+	return listOnce[*metav1.PartialObjectMetadata](ctx, r.snapshot, key, r.metadata.Resource(resource).Namespace(namespace).List)
 }
 
 // pods returns the pods of a namespace. An empty namespace means all, here and in the other methods.

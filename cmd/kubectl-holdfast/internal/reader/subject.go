@@ -34,11 +34,7 @@ func (r *Reader) RecordsOfAddress(ctx context.Context, addr netip.Addr, namespac
 		return nil, err
 	}
 	if l.found.Blocks == nil {
-		return &l.found, runParallel(
-			func() error { return l.loadEndpoints(ctx, namespace, "") },
-			func() error { return l.loadPods(ctx, namespace, "") },
-			func() error { return l.loadStatefulSets(ctx, namespace) },
-		)
+		return &l.found, l.loadOwnersIn(ctx, namespace)
 	}
 	return &l.found, l.loadAddressOwners(ctx, true)
 }
@@ -55,7 +51,14 @@ func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJourna
 		return l.loadStatefulSets(ctx, view.InOrder(l.found.Endpoints)[0].Namespace)
 	}
 	if withJournals {
-		if err := cmp.Or(l.loadJournals(ctx, l.found.lesseeNames()...), l.loadConflicts(ctx)); err != nil {
+		var lessees []string
+		for _, addr := range l.found.Addresses {
+			if node, ok := l.found.BlockOf(addr).LesseeOf(addr); ok {
+				lessees = append(lessees, node.Name)
+			}
+		}
+		l.loadJournals(ctx, lessees)
+		if err := l.loadConflicts(ctx); err != nil {
 			return err
 		}
 	}
@@ -64,11 +67,7 @@ func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJourna
 		l.planAddressOwnerRequests(ctx, addr, reads)
 	}
 	if len(reads) > maxRequestsBeforeListingCluster {
-		return runParallel(
-			func() error { return l.loadEndpoints(ctx, metav1.NamespaceAll, "") },
-			func() error { return l.loadPods(ctx, metav1.NamespaceAll, "") },
-			func() error { return l.loadStatefulSets(ctx, metav1.NamespaceAll) },
-		)
+		return l.loadOwnersIn(ctx, metav1.NamespaceAll)
 	}
 	return runParallel(slices.Collect(maps.Values(reads))...)
 }
@@ -92,15 +91,13 @@ func (l *addressRecordsLoader) loadConflicts(ctx context.Context) error {
 	return err
 }
 
-// lesseeNames returns the names of the nodes that lease the addresses.
-func (f *AddressRecords) lesseeNames() []string {
-	nodes := map[string]bool{}
-	for _, addr := range f.Addresses {
-		if node, ok := f.BlockOf(addr).LesseeOf(addr); ok {
-			nodes[node.Name] = true
-		}
-	}
-	return slices.Collect(maps.Keys(nodes))
+// loadOwnersIn reads all SpiderEndpoints, pods and StatefulSets of a namespace.
+func (l *addressRecordsLoader) loadOwnersIn(ctx context.Context, namespace string) error {
+	return runParallel(
+		func() error { return l.loadEndpoints(ctx, namespace, "") },
+		func() error { return l.loadPods(ctx, namespace, "") },
+		func() error { return l.loadStatefulSets(ctx, namespace) },
+	)
 }
 
 // planAddressOwnerRequests adds to the map requests the API calls that fetch an address's pod and owner. Each
@@ -132,7 +129,7 @@ func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, add
 		requests["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
 		requests["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, pods) }
 	case leased && !hasJournal:
-		requests["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
+		requests["endpoints on "+node.Name] = func() error { return l.storeEndpoints(l.endpointsOnNode(ctx, node.Name)) }
 		requests["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, field("spec.nodeName", node.Name)) }
 	}
 }
@@ -166,7 +163,10 @@ func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*Add
 	if len(pods) == 0 {
 		return nil, fmt.Errorf("there is no %s, and its name keeps no address", what)
 	}
-	return nil, noAddressError(pods[0])
+	if namespace = pods[0].Namespace; pods[0].Spec.HostNetwork {
+		return nil, fmt.Errorf("pod %s/%s uses the addresses of its node (hostNetwork)", namespace, pods[0].Name)
+	}
+	return nil, fmt.Errorf("pod %[1]s/%[2]s has no address of a SpiderIPPool: kubectl holdfast why %[2]s -n %[1]s says what it would get", namespace, pods[0].Name)
 }
 
 // RecordsOfWorkload returns the records of the addresses that the pods of a workload have, or that are kept for them.
@@ -205,15 +205,13 @@ func (r *Reader) RecordsOfWorkload(ctx context.Context, kind manifest.Kind, name
 
 // loadAddressesOf reads the records of the addresses of some pods, and of the SpiderEndpoints that are loaded.
 func (l *addressRecordsLoader) loadAddressesOf(ctx context.Context, pods []*corev1.Pod) error {
-	nodes := map[string]bool{}
+	var nodes []string
 	for _, pod := range pods {
 		if pod.Spec.NodeName != "" && !pod.Spec.HostNetwork {
-			nodes[pod.Spec.NodeName] = true
+			nodes = append(nodes, pod.Spec.NodeName)
 		}
 	}
-	if err := l.loadJournals(ctx, slices.Collect(maps.Keys(nodes))...); err != nil {
-		return err
-	}
+	l.loadJournals(ctx, nodes)
 	if l.collectPodAddresses(pods); len(l.found.Addresses) == 0 {
 		return nil
 	}
@@ -246,9 +244,9 @@ func (f *AddressRecords) sortByPodAndInterface() {
 // loadVirtualMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
 // SpiderEndpoint is named after the virtual machine, not after the pod.
 func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, pods []*corev1.Pod) error {
-	for i := range pods {
-		if machine, ok := identity.VirtualMachineNameOf(pods[i]); ok {
-			if err := l.loadEndpoints(ctx, pods[i].Namespace, machine); err != nil {
+	for _, pod := range pods {
+		if machine, ok := identity.VirtualMachineNameOf(pod); ok {
+			if err := l.loadEndpoints(ctx, pod.Namespace, machine); err != nil {
 				return err
 			}
 		}
@@ -270,30 +268,21 @@ func (l *addressRecordsLoader) collectPodAddresses(pods []*corev1.Pod) {
 			add(a.Addr)
 		}
 	}
-	for i := range pods {
-		for _, e := range l.found.Journals[pods[i].Spec.NodeName] {
+	for _, pod := range pods {
+		for _, e := range l.found.Journals[pod.Spec.NodeName] {
 			inUse := e.State == lease.Assigned || e.State == lease.Placing
-			if e.Owner.PodUID == identity.RuntimePodUID(pods[i]) && inUse {
+			if e.Owner.PodUID == identity.RuntimePodUID(pod) && inUse {
 				add(e.Addr)
 			}
 		}
 	}
-	for i := range pods {
-		for _, a := range addressesInPodStatus(pods[i]) {
+	for _, pod := range pods {
+		for _, a := range addressesInPodStatus(pod) {
 			if l.found.Pools == nil || len(l.found.PoolsContaining(a.Addr)) > 0 {
 				add(a.Addr)
 			}
 		}
 	}
-}
-
-// noAddressError returns the error for a pod that has no address from a pool.
-func noAddressError(pod *corev1.Pod) error {
-	name := pod.Namespace + "/" + pod.Name
-	if pod.Spec.HostNetwork {
-		return fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", name)
-	}
-	return fmt.Errorf("pod %s has no address of a SpiderIPPool: kubectl holdfast why %s -n %s says what it would get", name, pod.Name, pod.Namespace)
 }
 
 // RecordsOfNode returns the records of the addresses that a node leases.
@@ -349,21 +338,12 @@ func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bo
 
 // RecordsOfAllPools returns the records of the leased or pinned addresses of all pools, without journals.
 func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error) {
-	return r.recordsOfPoolsIn(ctx, netip.Prefix{})
+	return r.RecordsOfPrefix(ctx, netip.Prefix{})
 }
 
 // RecordsOfPrefix returns the records of the leased or pinned addresses in a prefix. Those of the pools that reach into it
-// are read too, so that these pools can be counted.
+// are read too, so that these pools can be counted. The zero Prefix stands for all pools.
 func (r *Reader) RecordsOfPrefix(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
-	found, err := r.recordsOfPoolsIn(ctx, prefix)
-	if err == nil {
-		found.Addresses = slices.DeleteFunc(found.Addresses, func(addr netip.Addr) bool { return !prefix.Contains(addr) })
-	}
-	return found, err
-}
-
-// recordsOfPoolsIn reads a prefix and the pools that reach into it. For the zero Prefix, it reads all pools without journals.
-func (r *Reader) recordsOfPoolsIn(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
 	l := newAddressRecordsLoader(r)
 	if err := l.loadPoolsAndBlocks(ctx); err != nil {
 		return nil, err
@@ -381,7 +361,9 @@ func (r *Reader) recordsOfPoolsIn(ctx context.Context, prefix netip.Prefix) (*Ad
 	}
 	addresses, _ := all.IPSet() // Only invalid ranges are errors.
 	l.found.Addresses = l.found.LeasedOrPinnedAddresses(addresses)
-	return &l.found, l.loadAddressOwners(ctx, prefix.IsValid())
+	err := l.loadAddressOwners(ctx, prefix.IsValid())
+	l.found.Addresses = slices.DeleteFunc(l.found.Addresses, func(addr netip.Addr) bool { return prefix.IsValid() && !prefix.Contains(addr) })
+	return &l.found, err
 }
 
 func (l *addressRecordsLoader) loadPoolsAndBlocks(ctx context.Context) error {

@@ -3,13 +3,14 @@ package reader
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
@@ -27,13 +28,8 @@ func (r *Reader) listSubnets(ctx context.Context) (map[string]*v2beta1.SpiderSub
 	return byName(subnets), ignoreMissingKind(r.explainAPIError("SpiderSubnets", err))
 }
 
-// loadAddressUseAndApplications completes a view that has its subnets and pools.
-func (l *addressRecordsLoader) loadAddressUseAndApplications(ctx context.Context, v *subnetview.Cluster, namespaces ...string) error {
-	return l.loadUseOfSubnets(ctx, v, true, namespaces...)
-}
-
-// loadUseOfSubnets reads the objects that say which addresses a pool can get or lose, as they are stored. It makes no
-// request if the view has no subnet.
+// loadUseOfSubnets adds to a view the objects that say which addresses a pool can get or lose, as they are stored. It
+// makes no request if the view has no subnet.
 func (l *addressRecordsLoader) loadUseOfSubnets(ctx context.Context, v *subnetview.Cluster, withApplications bool, namespaces ...string) error {
 	if len(v.Subnets) == 0 {
 		return nil
@@ -71,10 +67,6 @@ func (l *addressRecordsLoader) loadUseOfSubnets(ctx context.Context, v *subnetvi
 // loadApplications reads the workloads, and the other objects from which the controller plans their pools. An
 // operator who may not list a kind in all namespaces gets the workloads of the given namespaces.
 func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetview.Cluster, namespaces ...string) error {
-	client, err := dynamic.NewForConfig(l.config)
-	if err != nil {
-		return err
-	}
 	calls := []func() error{
 		func() error {
 			pods, err := l.pods(ctx, "", "", "")
@@ -91,10 +83,10 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 	}
 	for _, kind := range v.Settings.Kinds() {
 		calls = append(calls, func() error {
-			err := l.loadWorkloads(ctx, client, v, kind, metav1.NamespaceAll)
+			err := l.loadWorkloads(ctx, v, kind, metav1.NamespaceAll)
 			if apierrors.IsForbidden(err) {
 				for _, namespace := range namespaces {
-					if err := l.loadWorkloads(ctx, client, v, kind, namespace); err != nil && !apierrors.IsForbidden(err) {
+					if err := l.loadWorkloads(ctx, v, kind, namespace); err != nil && !apierrors.IsForbidden(err) {
 						return l.explainAPIError(kind.Resource, err)
 					}
 				}
@@ -106,9 +98,9 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 }
 
 // loadWorkloads adds the workloads of one kind to the view. An operator's kind that is not installed has none.
-func (l *addressRecordsLoader) loadWorkloads(ctx context.Context, client dynamic.Interface, v *subnetview.Cluster, kind application.Kind, namespace string) error {
+func (l *addressRecordsLoader) loadWorkloads(ctx context.Context, v *subnetview.Cluster, kind application.Kind, namespace string) error {
 	var workloads []*subnetdemand.Workload
-	err := kube.ForEachListed(ctx, client.Resource(kind.GroupVersionResource()).Namespace(namespace).List, metav1.ListOptions{},
+	err := kube.ForEachListed(ctx, l.untyped.Resource(kind.GroupVersionResource()).Namespace(namespace).List, metav1.ListOptions{},
 		func(u *unstructured.Unstructured) { workloads = append(workloads, subnetdemand.Decode(kind, u)) })
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err
@@ -120,4 +112,64 @@ func (l *addressRecordsLoader) loadWorkloads(ctx context.Context, client dynamic
 		v.Workloads[w.ID()] = w
 	}
 	return nil
+}
+
+// SubnetRecords holds the records of subnets, and of the leased or pinned addresses in one of them.
+type SubnetRecords struct {
+	*AddressRecords
+	View *subnetview.Cluster
+}
+
+// RecordsOfSubnet returns the records of a subnet and its addresses. If the name is empty, the result has all
+// subnets and no addresses. Workloads are read only if withApplications is set.
+func (r *Reader) RecordsOfSubnet(ctx context.Context, name string, withApplications bool) (*SubnetRecords, error) {
+	subnets, err := r.listSubnets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if name != "" && subnets[name] == nil {
+		return nil, &NotFoundError{"subnet " + name}
+	}
+	l := newAddressRecordsLoader(r)
+	settings := decodeSettings(defaultAgentNamespace, nil)
+	if withApplications {
+		settings = l.loadSettings(ctx)
+	}
+	v := settings.newSubnetView()
+	v.Subnets = subnets
+	if err := runParallel(func() error { return l.loadPoolsAndBlocks(ctx) }, func() error { return l.loadUseOfSubnets(ctx, v, withApplications) }); err != nil {
+		return nil, err
+	}
+	if l.found.Pools == nil || l.found.Blocks == nil {
+		return nil, &forbiddenError{"SpiderIPPools and IPBlocks, which have the addresses of subnets"}
+	}
+	v.Pools = byName(l.found.StoredPools)
+	if name == "" {
+		return &SubnetRecords{&l.found, v}, nil
+	}
+	if _, err := subnets[name].Spec.AsPool().Addresses(); err != nil {
+		l.addWarning(fmt.Errorf("subnet %s gives no addresses: %w", name, err))
+	} else if subnets[name].DeletionTimestamp != nil {
+		l.addWarning(fmt.Errorf("subnet %s is being deleted: no pool gets an address of it", name))
+	}
+	l.found.Addresses = l.found.LeasedOrPinnedAddresses(v.Divide(name).All.IPSet())
+	return &SubnetRecords{&l.found, v}, l.loadAddressOwners(ctx, false)
+}
+
+// FindSubnetOfAddress returns the name of the subnet that has an address. It returns "" if there is none, or if
+// subnets cannot be read.
+func (r *Reader) FindSubnetOfAddress(ctx context.Context, addr netip.Addr) string {
+	subnets, _ := r.listSubnets(ctx) // The name only makes an error message more precise.
+	for _, name := range slices.Sorted(maps.Keys(subnets)) {
+		if subnets[name].Spec.AsPool().Has(addr) {
+			return name
+		}
+	}
+	return ""
+}
+
+// HasSubnet reports whether a subnet exists and can be read.
+func (r *Reader) HasSubnet(ctx context.Context, name string) bool {
+	subnets, _ := r.listSubnets(ctx) // The caller then reports that no object has the name.
+	return subnets[name] != nil
 }

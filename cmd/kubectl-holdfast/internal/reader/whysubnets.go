@@ -56,7 +56,7 @@ func (l *addressRecordsLoader) loadSubnetsOfPods(ctx context.Context, c *why.Poo
 // completeSubnetView reads the applications of the subnets, and makes the view a part of c.
 func (l *addressRecordsLoader) completeSubnetView(ctx context.Context, c *why.PoolChoiceInputs, v *subnetview.Cluster, namespaces []string) error {
 	c.Subnets = v
-	err := l.loadAddressUseAndApplications(ctx, c.Subnets, namespaces...)
+	err := l.loadUseOfSubnets(ctx, v, true, namespaces...)
 	for name, namespace := range c.Namespaces {
 		c.Subnets.NamespaceLabels[name] = namespace.Labels
 	}
