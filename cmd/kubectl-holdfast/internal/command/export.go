@@ -34,9 +34,7 @@ func (s *cliSession) newExportCommand() *cobra.Command {
 		Args: requireArgs(0, 0, "-n NAMESPACE"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			notes, err := s.writeExport(cmd.Context(), format, moved)
-			for _, text := range notes {
-				s.printLabelled("note", text)
-			}
+			s.printLabelled("note", notes)
 			return err
 		},
 	}

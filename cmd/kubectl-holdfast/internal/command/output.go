@@ -17,6 +17,8 @@ import (
 // outputAPIVersion is the apiVersion in JSON and YAML output. No API server serves this version.
 const outputAPIVersion = "cli.holdfast.dev/v1"
 
+const maxNotesShown, maxMessagesShown = 5, 30
+
 // commandOutput holds the result of a command, ready for every output format.
 type commandOutput struct {
 	// kind and fields make up the JSON and YAML output. The value of fields must encode to a JSON object.
@@ -200,4 +202,40 @@ func replaceControlCharsInJSON(v any) any {
 		}
 	}
 	return v
+}
+
+// printLabelled prints messages to the standard error, each after the label.
+func (s *cliSession) printLabelled(label string, messages []string) {
+	for _, text := range messages {
+		s.errOut.Labelled(terminal.Span{Text: label + ": ", Tone: terminal.Warning}, text)
+	}
+}
+
+// printNotes prints the first few notes about records that could not be read.
+func (s *cliSession) printNotes(notes []string) {
+	s.printLabelled("note", firstMessages(notes, maxNotesShown, "and %d more parts are missing"))
+}
+
+// printLines prints the first messages, each after the label.
+func (s *cliSession) printLines(label string, messages []string) {
+	s.printLabelled(label, firstMessages(messages, maxMessagesShown, "and %d more"))
+}
+
+// printWrappedLines is like printLines, but keeps the lines of the default format within a width in a pipe too.
+func (s *cliSession) printWrappedLines(label string, messages []string) {
+	if s.output != "" || s.errOut.IsTerminal {
+		s.printLines(label, messages)
+		return
+	}
+	for _, text := range firstMessages(messages, maxMessagesShown, "and %d more") {
+		s.errOut.Wrap(label+": ", 2, text)
+	}
+}
+
+// firstMessages returns the messages that are shown, and one in a format that counts the others.
+func firstMessages(messages []string, shown int, format string) []string {
+	if more := len(messages) - shown; more > 0 {
+		return append(messages[:shown:shown], fmt.Sprintf(format, more))
+	}
+	return messages
 }

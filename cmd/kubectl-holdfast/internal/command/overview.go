@@ -7,9 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
-
-	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
@@ -157,7 +154,7 @@ func (s *cliSession) printWaitingPods(waiting []reader.WaitingPod) error {
 	}
 	a := commandOutput{columns: []tableColumn{{name: "WAITING POD", tone: toneOfWaiting}, {name: "AGE"}, {name: "NODE", wide: true}, {name: "CAUSE"}}}
 	for _, pod := range shown {
-		a.rows = append(a.rows, []string{pod.Namespace + "/" + pod.Pod, duration.HumanDuration(max(time.Since(pod.Since), 0)), pod.Node, pod.Cause})
+		a.rows = append(a.rows, []string{pod.Namespace + "/" + pod.Pod, ageOf(pod.Since), pod.Node, pod.Cause})
 	}
 	if err := s.printInOutputFormat(a); err != nil {
 		return err

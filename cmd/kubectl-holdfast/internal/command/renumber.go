@@ -105,7 +105,7 @@ func (s *cliSession) renumberAddresses(ctx context.Context, args []string, f ren
 			pods = append(pods, k.nextPod)
 		}
 	}
-	inputs, _, err := r.LoadPoolChoiceInputs(ctx, pods)
+	inputs, err := r.LoadPoolChoiceInputs(ctx, pods)
 	if err != nil {
 		return err
 	}

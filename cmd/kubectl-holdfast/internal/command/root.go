@@ -208,18 +208,3 @@ func (s *cliSession) selectedNamespace() (string, error) {
 	namespace, _, err := s.flags.ToRawKubeConfigLoader().Namespace()
 	return namespace, err
 }
-
-// printNotes prints the first few notes about records that could not be read, and counts the others.
-func (s *cliSession) printNotes(notes []string) {
-	const shown = 5
-	if more := len(notes) - shown; more > 0 {
-		notes = append(notes[:shown:shown], fmt.Sprintf("and %d more parts are missing", more))
-	}
-	for _, text := range notes {
-		s.printLabelled("note", text)
-	}
-}
-
-func (s *cliSession) printLabelled(label, text string) {
-	s.errOut.Labelled(terminal.Span{Text: label + ": ", Tone: terminal.Warning}, text)
-}

@@ -7,11 +7,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -36,29 +34,20 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
   # The same for what a chart renders
   helm template ./shop | kubectl holdfast why -f -`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(files.Names) > 0 && len(args) > 0 {
-				return fmt.Errorf("there are a pod and a file: type either POD or -f FILE")
+			switch {
+			case len(files.Names) == 0:
+				return requireArgs(1, 1, "web-0")(cmd, args)
+			case len(args) > 0:
+				return errors.New("there are a pod and a file: type either POD or -f FILE")
 			}
-			if len(files.Names) > 0 {
-				return nil
-			}
-			return requireArgs(1, 1, "web-0")(cmd, args)
+			return nil
 		},
 		ValidArgsFunction: onlyFirst(s.completeSubject(workloadKinds(), []string{pods})),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args = withKindJoined(args); len(args) == 0 {
 				return s.explainFiles(cmd.Context(), files, warningsAsErrors)
 			}
-			word, name, hasKind := strings.Cut(args[0], "/")
-			if kind, ok := manifest.FindWorkloadKind(word); ok && hasKind {
-				return s.explainWorkload(cmd.Context(), kind, name)
-			}
-			if !hasKind {
-				name = word
-			} else if canonicalKind(word) != pods {
-				return fmt.Errorf("%q is no pod and no workload: type for example pod/web-0 or sts/web", args[0])
-			}
-			return s.explainPoolChoice(cmd.Context(), name)
+			return s.explainArgument(cmd.Context(), args[0])
 		},
 	}
 	s.addOutputFlags(cmd)
@@ -68,7 +57,15 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 	return cmd
 }
 
-func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
+// explainArgument answers `kubectl holdfast why` for a pod, or for the next pods of a workload in the cluster.
+func (s *cliSession) explainArgument(ctx context.Context, text string) error {
+	word, name, hasKind := strings.Cut(text, "/")
+	workload, isWorkload := manifest.FindWorkloadKind(word)
+	if !hasKind {
+		name, isWorkload = word, false
+	} else if !isWorkload && canonicalKind(word) != pods {
+		return fmt.Errorf("%q is no pod and no workload: type for example pod/web-0 or sts/web", text)
+	}
 	namespace, err := s.selectedNamespace()
 	if err != nil {
 		return err
@@ -77,45 +74,32 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
+	if isWorkload {
+		files, err := r.ReadWorkload(ctx, workload, namespace, name)
+		if err != nil {
+			return addNamespaceHint(err)
+		}
+		return s.explainObjects(ctx, r, files, false)
+	}
 	pod, err := r.GetPod(ctx, namespace, name)
 	if err != nil {
 		return addNamespaceHint(err)
 	}
-	pods, owner := []*corev1.Pod{pod}, r.ReadOwner(ctx, pod)
-	cluster, hidden, err := r.LoadReadableInputs(ctx, pods)
+	found, notes, err := r.ExplainPod(ctx, pod)
 	if err != nil {
 		return err
 	}
-	scheduling, err := r.ExplainScheduling(ctx, cluster, pod)
-	if err != nil {
-		return err
-	}
-	answers, err := explainPoolChoicePerInterface(ctx, r, cluster, pods)
-	if err != nil {
-		return err
-	}
-	hasEnded := kubecluster.HasTerminalPhase(pod)
-	for i := range answers {
-		if a := &answers[i]; hasEnded && !a.Foreign && len(a.Has) == 0 {
-			a.Pools, a.Automatic, a.Error = nil, nil, fmt.Sprintf("the pod has ended (%s), and needs no address", pod.Status.Phase)
-		}
-	}
-	e := &explanation{Interfaces: answers, Scheduling: scheduling, pools: cluster.Pools}
-	last := r.LastRefusal(ctx, pod)
-	if r.CheckMasters(ctx, answers); !hasEnded {
-		e.Findings = why.WithoutRepetitions(cluster.JudgePod(ctx, pod, owner, last.Text != "", answers), answers)
-	}
-	e.quote(last)
+	e := newExplanation(found, nil)
 	if err := s.printExplanation(e); err != nil {
 		return err
 	}
-	if s.printWrappedLines("note", hidden); e.fails() && !hasEnded {
+	if s.printWrappedLines("note", notes); e.fails() && !kubecluster.HasTerminalPhase(pod) {
 		return &exitError{code: exitFailed}
 	}
 	return nil
 }
 
-// addNamespaceHint adds a hint about the flag -n to the error for a pod that does not exist.
 func addNamespaceHint(err error) error {
 	if _, ok := errors.AsType[*reader.NotFoundError](err); ok {
 		return fmt.Errorf("%w: name another namespace with -n", err)
@@ -123,25 +107,52 @@ func addNamespaceHint(err error) error {
 	return err
 }
 
-func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluster *why.PoolChoiceInputs, pods []*corev1.Pod) ([]why.InterfacePoolChoice, error) {
-	var all []why.InterfacePoolChoice
-	for _, pod := range pods {
-		if pod.Spec.HostNetwork {
-			return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
-		}
-		answers := cluster.ExplainPod(pod)
-		if err := r.AddCurrentAddresses(ctx, pod, answers); err != nil {
-			return nil, err
-		}
-		for i := range answers {
-			holders, err := r.StaticAddressHolders(ctx, &answers[i])
-			if err != nil {
-				return nil, err
-			}
-			answers[i].SetErrorIfAddressUnavailable(cluster.Pools, holders)
-		}
-		all = append(all, answers...)
+// explainFiles answers `kubectl holdfast why -f`. If an object would be refused, it prints the reasons and no
+// table, because the table would describe a cluster that cannot come about.
+func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources, warningsAsErrors bool) error {
+	namespace, err := s.selectedNamespace()
+	if err != nil {
+		return err
 	}
-	cluster.MarkRenumberedAddresses(all)
-	return all, nil
+	files, err := manifest.Read(ctx, sources, namespace)
+	if err != nil {
+		return err
+	}
+	if len(files.Objects) == 0 {
+		return fmt.Errorf("-f %s has no pod, nothing that makes pods, and no pool or network", strings.Join(sources.Names, ","))
+	}
+	r, err := s.newClusterReader()
+	if err != nil {
+		return s.refuseFiles(files, err)
+	}
+	return s.explainObjects(ctx, r, files, warningsAsErrors)
+}
+
+// explainObjects prints what the pods of the objects would get, and returns the error that sets the exit code.
+func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files *manifest.Files, warningsAsErrors bool) error {
+	explained, err := r.ExplainFiles(ctx, files)
+	if err != nil || len(files.Faults()) > 0 {
+		return s.refuseFiles(files, err)
+	}
+	if len(explained.Interfaces) == 0 {
+		files.Notes = append(files.Notes, "the files make no pods, and nothing in them was refused")
+	}
+	e := newExplanation(explained, files.Warnings())
+	if err := s.printExplanation(e); err != nil {
+		return err
+	}
+	s.printWrappedLines("warning", e.Warnings)
+	if s.printWrappedLines("note", files.Notes); e.fails() || warningsAsErrors && len(e.Warnings)+len(e.Findings) > 0 {
+		return &exitError{code: exitFailed}
+	}
+	return nil
+}
+
+// refuseFiles prints the faults of the files, and returns the error that ends the command. The argument err is
+// an error that kept the files from being judged in full, or nil.
+func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
+	s.printLines("error", files.Faults())
+	s.printWrappedLines("warning", files.Warnings())
+	s.printWrappedLines("note", files.Notes)
+	return &exitError{code: exitFailed, err: err}
 }

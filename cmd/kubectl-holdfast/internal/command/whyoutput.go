@@ -20,40 +20,37 @@ import (
 
 // explanation is the result of `kubectl holdfast why`.
 type explanation struct {
-	Interfaces []why.InterfacePoolChoice `json:"interfaces"`
-	Scheduling []affinity.Explanation    `json:"scheduling,omitempty"`
-	// Findings has what is wrong besides the errors of the interfaces.
-	Findings []forecast.Finding `json:"findings,omitempty"`
+	reader.Explanation
 	// Refusal says why the last attempt to give the pod its network has failed, if its pools do not show that.
 	Refusal string `json:"refusal,omitempty"`
 	// RefusedAt is the time of the kubelet's event. After 25 events of a pod, a kubelet writes only one in five minutes.
 	RefusedAt time.Time `json:"refusedAt,omitzero"`
 	Warnings  []string  `json:"warnings,omitempty"`
-
-	pools   forecast.PoolsByName
-	refusal reader.PodRefusal
 }
 
-// quote adds the last refusal of a pod, unless the explanation has a cause for which a pod waits.
-func (e *explanation) quote(last reader.PodRefusal) {
+// newExplanation quotes the last refusal of a pod, unless there is another cause for which a pod waits.
+func newExplanation(found *reader.Explanation, warnings []string) *explanation {
+	e := &explanation{Explanation: *found, Warnings: warnings}
 	if !e.fails() {
-		e.refusal, e.Refusal, e.RefusedAt = last, last.Text, last.At
+		e.Refusal, e.RefusedAt = e.Refused.Text, e.Refused.At
 	}
+	return e
 }
 
 // printRefusal prints the quoted event with its age.
 func (e *explanation) printRefusal(out *terminal.Screen) {
-	age := func(at time.Time) string { return duration.HumanDuration(max(time.Since(at), 0)) }
-	if last := &e.refusal; !last.TimedOutAt.IsZero() {
+	if last := &e.Refused; !last.TimedOutAt.IsZero() {
 		out.Wrap("", 2, fmt.Sprintf("%s got no network at an earlier attempt: %s", last.Pod, last.Text))
-		out.Wrap("  ", 4, fmt.Sprintf("That event is %s old. The last attempt, %s ago, has only timed out.", age(last.At), age(last.TimedOutAt)))
+		out.Wrap("  ", 4, fmt.Sprintf("That event is %s old. The last attempt, %s ago, has only timed out.", ageOf(last.At), ageOf(last.TimedOutAt)))
 		return
 	}
-	out.Wrap("", 2, fmt.Sprintf("%s got no network at its last attempt: %s", e.refusal.Pod, e.Refusal))
+	out.Wrap("", 2, fmt.Sprintf("%s got no network at its last attempt: %s", e.Refused.Pod, e.Refusal))
 	if !e.RefusedAt.IsZero() {
-		out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.", age(e.RefusedAt)))
+		out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.", ageOf(e.RefusedAt)))
 	}
 }
+
+func ageOf(at time.Time) string { return duration.HumanDuration(max(time.Since(at), 0)) }
 
 func isOutdated(f forecast.Finding) bool { return f.Reason == forecast.OutdatedPod }
 
@@ -138,7 +135,7 @@ func (e *explanation) printInterface(out *terminal.Screen, i *why.InterfacePoolC
 		nameWidth, freeWidth = max(nameWidth, len(p.Name)), max(freeWidth, len(formatCount(p.Free)))
 	}
 	for n, p := range i.Pools {
-		order, text := strconv.Itoa(n+1)+".", describeUsablePool(&p, e.pools.IsExhausted(p.Name))
+		order, text := strconv.Itoa(n+1)+".", describeUsablePool(&p, e.Pools.IsExhausted(p.Name))
 		if p.Refused != "" && strings.Contains(faultOf(i), p.Name+" "+p.Refused) {
 			order, text = "-", "refused"
 		} else if p.Refused != "" {
@@ -176,7 +173,7 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 	}
 	var usable []string
 	for _, p := range i.Pools {
-		if p.Refused == "" && !e.pools.IsExhausted(p.Name) {
+		if p.Refused == "" && !e.Pools.IsExhausted(p.Name) {
 			usable = append(usable, p.Name)
 		}
 	}
@@ -245,15 +242,15 @@ func (e *explanation) table() commandOutput {
 		}
 		for n, p := range i.Pools {
 			if p.Refused != "" {
-				line("-", p.Name, strconv.FormatInt(p.Free, 10), "refused: it "+p.Refused)
+				line("-", p.Name, formatCount(p.Free), "refused: it "+p.Refused)
 				continue
 			}
 			a.names = append(a.names, "spiderippool/"+p.Name)
-			text := describeUsablePool(&p, e.pools.IsExhausted(p.Name))
+			text := describeUsablePool(&p, e.Pools.IsExhausted(p.Name))
 			if has := slices.IndexFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }); has >= 0 {
 				text = i.Has[has].String()
 			}
-			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), text)
+			line(strconv.Itoa(n+1), p.Name, formatCount(p.Free), text)
 		}
 		for _, p := range i.Automatic {
 			if p.Name != "" || faultOf(&i) == "" {

@@ -19,20 +19,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// ExplainScheduling explains the node and the added affinity of a pod that has not started. The result is empty if
+// explainScheduling explains the node and the added affinity of a pod that has not started. The result is empty if
 // there is nothing to say. A blocked pod loses the added affinity, see [explainAffinity].
-func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs, pod *corev1.Pod) ([]affinity.Explanation, error) {
+func (r *Reader) explainScheduling(ctx context.Context, c *why.PoolChoiceInputs, pod *corev1.Pod) ([]affinity.Explanation, error) {
 	if !affinity.AwaitsFirstStart(pod) || len(c.Nodes) == 0 {
 		return nil, nil
 	}
-	features := r.schedulingFeatures(ctx)
-	if pod.Spec.NodeName != "" && !features.addsAffinityTo(pod, c.Settings) { // Its successor could go to any node too.
+	settings, _ := r.settings(ctx)                                // The notes say if they cannot be read.
+	if pod.Spec.NodeName != "" && !settings.addsAffinityTo(pod) { // Its successor could go to any node too.
 		return nil, nil
 	}
 	in := r.newAffinityInputs(ctx, c, pod)
 	if id := c.Keeping.IdentityOf(pod); id.Sticky {
 		endpoints, err := r.endpoints(ctx, pod.Namespace, named(id.Name))
-		if err != nil && !apierrors.IsForbidden(err) { // [Reader.AddCurrentAddresses] warns about missing rights.
+		if err != nil && !apierrors.IsForbidden(err) { // [Reader.addCurrentAddresses] warns about missing rights.
 			return nil, r.explainAPIError("SpiderEndpoint "+id.Name, err)
 		}
 		in.Endpoint = byName(endpoints)[id.Name]
@@ -60,7 +60,7 @@ func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, volumes ...cluster.Ti
 // would add. Each workload has at most one explanation, preferably about a blocked pod. The
 // SpiderEndpoints of the workloads' namespaces must have been listed.
 func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
-	features := l.schedulingFeatures(ctx)
+	settings, _ := l.settings(ctx) // The notes say if they cannot be read.
 	byWorkload := map[*why.Workload]affinity.Explanation{}
 	plan := c.NewPlan(workloads, func(w *why.Workload, pod *corev1.Pod) {
 		if !affinity.Applies(pod) || len(c.Nodes) == 0 {
@@ -72,14 +72,14 @@ func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolC
 		}
 		inFiles := l.files.Find(schema.GroupKind{Kind: w.Kind}, w.Namespace, w.Name)
 		exists := w.Kind == "Pod" && inFiles != nil && inFiles.Stored != nil // The webhook sees only new pods.
-		if features.addsAffinityTo(pod, c.Settings) && !exists {
+		if settings.addsAffinityTo(pod) && !exists {
 			placed, _ := in.Place(pod) // The explanation has the warnings.
 			*pod = *placed
 		}
 		e, matters := explainAffinity(in, pod)
 		if late := l.findObjectThatHelmCreatesLater(in, &e); late != "" && !exists {
 			e.Warnings = append(e.Warnings, fmt.Sprintf("if the pod is created before %s, as Helm does it, it may go to an excluded node. %s",
-				late, features.describeRepair(w, pod)))
+				late, settings.features.describeRepair(w, pod)))
 		}
 		earlier, hasEarlier := byWorkload[w]
 		isWorse := e.Blocked && !earlier.Blocked
@@ -121,8 +121,8 @@ type schedulingFeatures struct {
 	ReplacePods     bool `json:"replacePods"`
 }
 
-func (f schedulingFeatures) addsAffinityTo(pod *corev1.Pod, settings forecast.Settings) bool {
-	return f.PodNodeAffinity && pod.Namespace != settings.InstallNamespace
+func (s *settings) addsAffinityTo(pod *corev1.Pod) bool {
+	return s.features.PodNodeAffinity && pod.Namespace != s.InstallNamespace
 }
 
 // describeRepair says what becomes of a workload's pod on a wrong node.
@@ -134,11 +134,6 @@ func (f schedulingFeatures) describeRepair(w *why.Workload, pod *corev1.Pod) str
 		return "Holdfast then replaces it only if its Job can afford the failure, so apply pools and networks first"
 	}
 	return "Holdfast then replaces it"
-}
-
-func (r *Reader) schedulingFeatures(ctx context.Context) schedulingFeatures {
-	s, _ := r.settings(ctx) // [Reader.LoadPoolChoiceInputs] has already warned about settings that cannot be read.
-	return s.features
 }
 
 // newAffinityInputs returns the objects that decide a pod's node affinity, except its SpiderEndpoint.

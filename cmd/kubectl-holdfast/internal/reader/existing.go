@@ -79,9 +79,9 @@ func (n *namespaceAddresses) podNamesOf(w *why.Workload) (names []string) {
 		return names
 	}
 	selector, err := metav1.LabelSelectorAsSelector(w.Selector)
-	for i := range n.pods {
-		if err == nil && selector.Matches(labels.Set(n.pods[i].Labels)) {
-			names = append(names, n.pods[i].Name)
+	for _, pod := range n.pods {
+		if err == nil && selector.Matches(labels.Set(pod.Labels)) {
+			names = append(names, pod.Name)
 		}
 	}
 	return names
@@ -100,8 +100,8 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 		return nil, err
 	}
 	isRunning := map[string]bool{}
-	for i := range n.pods {
-		isRunning[string(n.pods[i].UID)] = !cluster.AllContainersFinished(n.pods[i])
+	for _, pod := range n.pods {
+		isRunning[string(pod.UID)] = !cluster.AllContainersFinished(pod)
 	}
 	addName := func(kind, owner, name string) {
 		n.namesByOwner[kind+"/"+owner] = append(n.namesByOwner[kind+"/"+owner], name)
@@ -123,8 +123,7 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 			addName("StatefulSet", set, e.Pod)
 		}
 	}
-	for i := range n.pods {
-		pod := n.pods[i]
+	for _, pod := range n.pods {
 		kind, owner := identity.TopOwner(pod)
 		addName(kind, owner, pod.Name)
 		if len(n.byPodName[pod.Name]) > 0 {

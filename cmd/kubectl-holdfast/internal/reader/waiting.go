@@ -51,3 +51,24 @@ func (r *Reader) WaitingPods(ctx context.Context) ([]WaitingPod, error) {
 	slices.SortStableFunc(waiting, func(x, y WaitingPod) int { return x.Since.Compare(y.Since) })
 	return waiting, nil
 }
+
+// PodRefusal says why an attempt to give a pod its network has failed.
+type PodRefusal struct {
+	// Pod is namespace/name. Text is empty if no attempt has failed.
+	Pod, Text string
+	// At is the time of the event. TimedOutAt is that of a later attempt which has failed for a passing cause, or zero.
+	At, TimedOutAt time.Time
+}
+
+// lastRefusal returns the last lasting cause in the events of a waiting pod, or else the last passing one. The result is
+// empty if the operator may not read events.
+func (r *Reader) lastRefusal(ctx context.Context, pod *corev1.Pod) PodRefusal {
+	if !cluster.AwaitsAddress(pod) || pod.Spec.NodeName == "" {
+		return PodRefusal{}
+	}
+	events, _ := r.events(ctx, pod.Namespace, field("involvedObject.uid", string(pod.UID)))
+	if last, ok := refusal.NewExplainer().Latest(events); ok {
+		return PodRefusal{pod.Namespace + "/" + pod.Name, last.String(), last.At, last.TimedOutAt}
+	}
+	return PodRefusal{}
+}

@@ -2,6 +2,7 @@ package reader
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -11,39 +12,45 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
-// GetPod returns a pod.
-func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
-	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	return pod, r.explainAPIError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
+// Explanation says what some pods have, or would get.
+type Explanation struct {
+	Interfaces []why.InterfacePoolChoice `json:"interfaces"`
+	// Scheduling has one explanation for each workload whose pods get node affinity for their addresses.
+	Scheduling []affinity.Explanation `json:"scheduling,omitempty"`
+	// Findings has what is wrong besides the errors of the interfaces.
+	Findings []forecast.Finding `json:"findings,omitempty"`
+	// Refused is the last failure of the first waiting pod that has one. It is empty for the pods of files.
+	Refused PodRefusal `json:"-"`
+	// Pools are the pools as they would be.
+	Pools forecast.PoolsByName `json:"-"`
 }
 
-// LoadPoolChoiceInputs reads the objects that decide which pools the pods may use. The second result has a
-// warning for each object that could not be read.
-func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
-	c, warnings, err := r.LoadReadableInputs(ctx, pods)
+// LoadPoolChoiceInputs reads the objects that decide which pools the pods may use.
+func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, error) {
+	c, _, err := r.loadReadableInputs(ctx, pods)
 	if err == nil && c.PoolsAreHidden {
-		return nil, nil, &forbiddenError{"SpiderIPPools"}
+		return nil, &forbiddenError{"SpiderIPPools"}
 	}
-	return c, warnings, err
+	return c, err
 }
 
-// LoadReadableInputs is [Reader.LoadPoolChoiceInputs] for a user who may lack the right to read pools.
-func (r *Reader) LoadReadableInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
+// loadReadableInputs is [Reader.LoadPoolChoiceInputs] for a user who may lack the right to read pools. It also
+// returns [addressRecordsLoader.notes].
+func (r *Reader) loadReadableInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
 	l := newAddressRecordsLoader(r)
 	c, err := l.loadPoolsNodesAndSettings(ctx, pods)
 	if err != nil {
@@ -68,22 +75,6 @@ func (l *addressRecordsLoader) notes(c *why.PoolChoiceInputs) []string {
 	return l.found.Warnings
 }
 
-// ReadOwner returns the workload of a pod that waits for its network. It returns nil for any other pod, and if the workload
-// cannot be read.
-func (r *Reader) ReadOwner(ctx context.Context, pod *corev1.Pod) *why.Workload {
-	kindName, name := identity.TopOwner(pod)
-	kind, isKnown := manifest.FindWorkloadKind(kindName)
-	if !isKnown || !cluster.AwaitsAddress(pod) {
-		return nil
-	}
-	files, err := r.ReadWorkload(ctx, kind, pod.Namespace, name)
-	if err != nil {
-		return nil
-	}
-	return files.Objects[0].Workload()
-}
-
-// findReservation returns the name of a SpiderReservedIP that has the address.
 func (l *addressRecordsLoader) findReservation(addr netip.Addr) (name string, ok bool) {
 	for _, r := range l.found.Reserved {
 		if r.Addresses.Contains(addr) {
@@ -93,12 +84,10 @@ func (l *addressRecordsLoader) findReservation(addr netip.Addr) (name string, ok
 	return "", false
 }
 
-// loadPoolsNodesAndSettings reads the pools, blocks, nodes, namespaces and the agents' settings.
 func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, error) {
 	c := &why.PoolChoiceInputs{
-		Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
+		Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{}, Renumbering: map[netip.Addr]string{},
 		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]forecast.Network{},
-		Renumbering: map[netip.Addr]string{},
 	}
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
@@ -112,7 +101,7 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 	}
 	c.Pools = byName(l.found.StoredPools)
 	for _, request := range l.found.Renumbering() {
-		if block := l.found.Blocks[lease.BlockOf(request.Address)]; request.IsPending(&block) {
+		if request.IsPending(l.found.BlockOf(request.Address)) {
 			c.Renumbering[request.Address] = request.Describe()
 		}
 	}
@@ -121,14 +110,6 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 		return forecast.ServiceCIDRsOf(coordinators...)
 	}
 	return c, nil
-}
-
-// loadClaimsAndNetworks reads the ResourceClaims, IPAMClaims and networks that the pods name.
-func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
-	for _, pod := range pods {
-		c.Resources[pod] = l.loadResourceAndIPAMClaims(ctx, pod)
-	}
-	return l.loadNetworks(ctx, c, pods)
 }
 
 // loadNodes reads the nodes on which the pods may run. For a single pod that stays where it is, it reads only
@@ -159,8 +140,7 @@ func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.Poo
 	return nil
 }
 
-// loadNamespaces reads the metadata of the pods' namespaces, because a namespace's annotations may name
-// pools.
+// loadNamespaces reads the metadata of the pods' namespaces, whose annotations may name pools.
 func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	for _, pod := range pods {
 		if c.Namespaces[pod.Namespace] != nil || len(validation.IsDNS1123Label(pod.Namespace)) > 0 {
@@ -178,8 +158,12 @@ func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolCh
 	return nil
 }
 
-// loadNetworks reads the NetworkAttachmentDefinitions of the pods' interfaces, except those that c has already.
-func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
+// loadClaimsAndNetworks reads the ResourceClaims, IPAMClaims and networks that the pods name, except the networks that
+// c has already.
+func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
+	for _, pod := range pods {
+		c.Resources[pod] = l.loadResourceAndIPAMClaims(ctx, pod)
+	}
 	var names []string
 	for _, pod := range pods {
 		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
@@ -203,16 +187,15 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 		switch {
 		case apierrors.IsNotFound(err):
 			c.Networks[full] = forecast.Network{Name: full, Missing: true}
-			continue
 		case err != nil:
 			if err := l.turnForbiddenIntoWarning("NetworkAttachmentDefinition "+full, err); err != nil {
 				return err
 			}
 			c.Networks[full] = l.renderNetwork(ctx, namespace, name)
-			continue
-		}
-		if c.Networks[full], err = forecast.ParseNetwork(full, stored.Spec.Config); bounded.IsExceeded(err) {
-			l.addWarning(err)
+		default:
+			if c.Networks[full], err = forecast.ParseNetwork(full, stored.Spec.Config); bounded.IsExceeded(err) {
+				l.addWarning(err)
+			}
 		}
 	}
 	for _, full := range slices.Sorted(maps.Keys(c.Networks)) {
@@ -233,88 +216,54 @@ func (r *Reader) renderNetwork(ctx context.Context, namespace, name string) fore
 	return network
 }
 
-// StaticAddressHolders finds out which of the static addresses that an interface requests are already taken.
-// The result maps each taken address to a description of its user: another pod, an owner such as a
-// StatefulSet, or an external host.
-func (r *Reader) StaticAddressHolders(ctx context.Context, iface *why.InterfacePoolChoice) (map[netip.Addr]string, error) {
-	holders := map[netip.Addr]string{}
-	if !iface.MayNeedAddresses() {
-		return holders, nil
-	}
-	for _, addr := range iface.Asks {
-		found, err := r.RecordsOfAddress(ctx, addr, iface.Namespace)
+// loadResourceAndIPAMClaims reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a warning.
+func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, pod *corev1.Pod) why.PodNICsAndIPAMClaims {
+	resources := why.PodNICsAndIPAMClaims{IPAMClaims: map[string]*ipamclaim.IPAMClaim{}}
+	for _, ref := range pod.Spec.ResourceClaims {
+		resourceClaim, err := l.fetchResourceClaim(ctx, pod, ref)
 		if err != nil {
-			return nil, err
+			l.addWarning(l.explainAPIError("claim "+ref.Name+" of pod "+pod.Name+", which may name pools", err))
 		}
-		a := found.DescribeAddresses(addr)[0]
-		isOwn := a.Namespace == iface.Namespace && a.Pod == iface.Pod
-		if holder := describeHolder(&a); holder != "" && !isOwn {
-			holders[addr] = holder
+		resources.NICs = append(resources.NICs, resourceClaim.NICs()...)
+	}
+	if identity.RefersToIPAMClaim(pod) {
+		list, err := l.kube.IPAMClaims(pod.Namespace).List(ctx, metav1.ListOptions{})
+		if err != nil {
+			l.addWarning(l.explainAPIError("IPAMClaims, which may name addresses", err))
+			return resources
+		}
+		for i := range list.Items {
+			resources.IPAMClaims[list.Items[i].Name] = &list.Items[i]
 		}
 	}
-	return holders, nil
+	return resources
 }
 
-// describeHolder names the pod, owner or host that has an address. It returns "" if the address has no holder.
-func describeHolder(a *inventory.AddressDescription) string {
-	switch a.State {
-	case inventory.AssignedToPod, inventory.AwaitingPodStart:
-		return "pod " + a.Namespace + "/" + a.Pod
-	case inventory.KeptForOwnersNextPod, inventory.UsedByExternalHost, inventory.UsedByNodeInterface:
-		return a.KeptBy
-	}
-	return ""
-}
-
-// AddCurrentAddresses adds the pod's current addresses to the explanations of its interfaces. Addresses that
-// are kept for the pod's name count as current too.
-func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, explanations []why.InterfacePoolChoice) error {
-	l := newAddressRecordsLoader(r)
-	err := runParallel(
-		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
-		func() error { return l.loadVirtualMachineEndpoints(ctx, []*corev1.Pod{pod}) },
-		func() error { return l.loadPools(ctx) },
-	)
-	if err != nil {
-		return err
-	}
-	add := func(a why.CurrentAddress) {
-		if a.Kept == nil && cluster.HasTerminalPhase(pod) { // Its status may show an address that another pod has by now.
-			return
+// fetchResourceClaim reads a pod's ResourceClaim, or the template of one that has not been created yet.
+func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
+	read := func(kind, name string, into any) error {
+		if o := l.files.Find(schema.GroupKind{Group: "resource.k8s.io", Kind: kind}, pod.Namespace, name); o != nil {
+			text, _ := o.JSON() // The object was decoded from JSON.
+			return json.Unmarshal(text, into)
 		}
-		for i := range explanations {
-			if explanations[i].Name == a.Interface && explanations[i].Pod == pod.Name {
-				explanations[i].AddCurrentAddress(a)
-			}
+		resource := strings.ToLower(kind) + "s"
+		text, err := sendRequest(ctx, l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name))
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(text, into)
+	}
+	for _, made := range pod.Status.ResourceClaimStatuses {
+		if made.Name == ref.Name {
+			ref.ResourceClaimName = made.ResourceClaimName
 		}
 	}
-	known := false
-	var kept []why.CurrentAddress
-	for _, e := range l.found.EffectiveEndpoints() {
-		if !e.Sticky && e.PodUID != string(pod.UID) {
-			continue
-		}
-		for _, a := range e.Addresses {
-			detail, err := cluster.DecodeAddressConfig(a.Detail)
-			current := why.CurrentAddressOf(&e, a, detail.Pool)
-			if e.Sticky && cluster.AwaitsAddress(pod) {
-				if e.PodUID == string(pod.UID) { // The ADD of another interface may have written the endpoint.
-					current.Kept.Standing = selection.Moved
-				}
-				kept, known = append(kept, current), true
-			} else if err == nil {
-				add(current)
-				known = true
-			}
-		}
+	switch {
+	case ref.ResourceClaimName != nil:
+		err = read("ResourceClaim", *ref.ResourceClaimName, &resourceClaim)
+	case ref.ResourceClaimTemplateName != nil:
+		err = read("ResourceClaimTemplate", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.ResourceClaim }{&resourceClaim})
+		resourceClaim.Metadata.Name = ref.Name
 	}
-	for i := range explanations {
-		explanations[i].AddKeptAddresses(kept)
-	}
-	for _, e := range addressesInPodStatus(pod) {
-		if pools := l.found.PoolsContaining(e.Addr); !known && len(pools) > 0 {
-			add(why.CurrentAddress{Interface: e.Holder.Interface, Pool: pools[0], Addr: e.Addr})
-		}
-	}
-	return nil
+	return resourceClaim, err
 }

@@ -49,8 +49,7 @@ func (l *addressRecordsLoader) applyEndpoints(ctx context.Context, c *why.PoolCh
 		}
 		awaiting = append(awaiting, cluster.WithStatusFromSpec(written))
 		for _, a := range e.Addresses {
-			block := l.found.Blocks[lease.BlockOf(a.Addr)]
-			if _, leased := block.LesseeOf(a.Addr); leased {
+			if _, leased := l.found.BlockOf(a.Addr).LesseeOf(a.Addr); leased {
 				inUse = append(inUse, a.Addr)
 			}
 		}

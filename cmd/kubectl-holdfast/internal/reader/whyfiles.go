@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -21,29 +22,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
-	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 )
 
 // maxJudgedWaitingPods limits the pods of a workload whose events are read.
 const maxJudgedWaitingPods = 3
 
-// ExplainedFiles says what the pods of some files would get after all files are applied.
-type ExplainedFiles struct {
-	Interfaces []why.InterfacePoolChoice
-	// Scheduling has one explanation for each workload whose pods get node affinity for their addresses.
-	Scheduling []affinity.Explanation
-	// Findings has what is wrong besides the errors of the interfaces.
-	Findings []forecast.Finding
-	// Refused has the last failures of the first waiting pods of a workload that is in the cluster.
-	Refused []PodRefusal
-	// Pools are the pools as they would be.
-	Pools forecast.PoolsByName
-}
-
 // ExplainFiles explains which addresses and nodes the pods of the files would get. If the files have faults
 // afterwards, it explains nothing. Whatever could not be read is added to the notes of the files.
-func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*ExplainedFiles, error) {
+func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Explanation, error) {
 	if !files.IsStored {
 		if err := r.DryRun(ctx, files); err != nil {
 			return nil, err
@@ -62,18 +49,18 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	}
 	dropForecasts(files, nil, c.PoolsAreHidden)
 	if files.CheckRules(c.Pools, c.Settings); len(files.Faults()) > 0 {
-		return &ExplainedFiles{}, nil
+		return &Explanation{}, nil
 	}
 	applyNamespaces(c, files)
-	l.applyPoolsAndReservations(c, files)
+	l.applyPoolsAndReservations(c)
 	if err := l.applySubnets(ctx, c, pods); err != nil || len(files.Faults()) > 0 {
-		return &ExplainedFiles{}, err
+		return &Explanation{}, err
 	}
 	if err := l.applyEndpoints(ctx, c); err != nil {
 		return nil, err
 	}
 	l.countFreeAddresses(c)
-	if err := l.applyNetworks(ctx, c, files); err != nil {
+	if err := l.applyNetworks(ctx, c); err != nil {
 		return nil, err
 	}
 	networksOfFiles := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Networks)), func(name string) bool { return name == "" })
@@ -85,15 +72,15 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	}
 	plan, scheduling := l.planAndSchedule(ctx, c, workloads)
 	choices, err := l.judgePlan(ctx, plan)
-	r.CheckMasters(ctx, choices)
+	r.checkMasters(ctx, choices)
 	choices = append(choices, c.JudgeUnusedNetworks(networksOfFiles, choices)...)
 	files.Notes = append(files.Notes, l.notes(c)...)
-	explained := &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}
+	explained := &Explanation{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}
 	for _, w := range workloads {
 		w.Waiting = slices.DeleteFunc(w.Waiting[:min(len(w.Waiting), maxJudgedWaitingPods)], func(pod *corev1.Pod) bool {
-			last := r.LastRefusal(ctx, pod)
+			last := r.lastRefusal(ctx, pod)
 			if last.Text != "" && files.IsStored {
-				explained.Refused = append(explained.Refused, last)
+				explained.Refused = cmp.Or(explained.Refused, last)
 			}
 			return last.Text == "" && !c.IsRefused(pod) // The pod is merely starting.
 		})
@@ -127,7 +114,7 @@ func applyNamespaces(c *why.PoolChoiceInputs, files *manifest.Files) {
 }
 
 // applyPoolsAndReservations adds the pools and reservations of the files, in place of their stored versions.
-func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs, files *manifest.Files) {
+func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs) {
 	replace := func(all []view.Pool, pool view.Pool) []view.Pool {
 		all = slices.DeleteFunc(all, func(p view.Pool) bool { return p.Name == pool.Name })
 		if pool.Addresses == nil {
@@ -135,13 +122,13 @@ func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs
 		}
 		return append(all, pool)
 	}
-	_, pools := manifest.Accepted[*v2beta1.SpiderIPPool](files)
+	_, pools := manifest.Accepted[*v2beta1.SpiderIPPool](l.files)
 	for _, pool := range pools {
 		addresses, _ := pool.Spec.Addresses()
 		c.Pools[pool.Name] = pool
 		l.found.Pools = replace(l.found.Pools, view.Pool{Name: pool.Name, Addresses: addresses, Parts: pool.Spec.PerNode})
 	}
-	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](files)
+	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](l.files)
 	for _, reservation := range reservations {
 		addresses, _ := reservation.Spec.Addresses() // The rules have refused an invalid reservation.
 		l.found.Reserved = replace(l.found.Reserved, view.Pool{Name: reservation.Name, Addresses: addresses})
@@ -162,10 +149,10 @@ func (l *addressRecordsLoader) countFreeAddresses(c *why.PoolChoiceInputs) {
 
 // applyNetworks adds the NetworkAttachmentDefinitions of the files, and those that the controller would render
 // from their SpiderMultusConfigs.
-func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolChoiceInputs, files *manifest.Files) error {
+func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolChoiceInputs) error {
 	configByName := map[string]string{}
 	inFiles := map[string]*nadv1.NetworkAttachmentDefinition{}
-	_, definitions := manifest.Accepted[*nadv1.NetworkAttachmentDefinition](files)
+	_, definitions := manifest.Accepted[*nadv1.NetworkAttachmentDefinition](l.files)
 	for _, d := range definitions {
 		name := d.Namespace + "/" + d.Name
 		inFiles[name] = d
@@ -175,7 +162,7 @@ func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolCho
 		}
 		configByName[name] = d.Spec.Config
 	}
-	_, configs := manifest.Accepted[*v2beta1.SpiderMultusConfig](files)
+	_, configs := manifest.Accepted[*v2beta1.SpiderMultusConfig](l.files)
 	for _, config := range configs {
 		rendered, err := multus.Render(config)
 		if err != nil {

@@ -110,7 +110,7 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: "holdfast-try", Annotations: p.annotations},
 		Spec:       corev1.PodSpec{Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}},
 	}
-	inputs, _, err := r.LoadPoolChoiceInputs(ctx, []*corev1.Pod{model})
+	inputs, err := r.LoadPoolChoiceInputs(ctx, []*corev1.Pod{model})
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,188 @@
+package reader
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+)
+
+// maxNodesAskedForLinks limits the nodes on which `why` looks for a network's master.
+const maxNodesAskedForLinks = 50
+
+// GetPod returns a pod.
+func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
+	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+	return pod, r.explainAPIError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
+}
+
+// ExplainPod explains the addresses and the node of a pod of the cluster. The notes say what could not be read.
+func (r *Reader) ExplainPod(ctx context.Context, pod *corev1.Pod) (e *Explanation, notes []string, err error) {
+	owner := r.readOwner(ctx, pod)
+	c, notes, err := r.loadReadableInputs(ctx, []*corev1.Pod{pod})
+	if err != nil {
+		return nil, nil, err
+	}
+	e = &Explanation{Pools: c.Pools}
+	if e.Scheduling, err = r.explainScheduling(ctx, c, pod); err != nil {
+		return nil, nil, err
+	}
+	if pod.Spec.HostNetwork {
+		return nil, nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
+	}
+	e.Interfaces = c.ExplainPod(pod)
+	if err := r.addCurrentAddresses(ctx, pod, e.Interfaces); err != nil {
+		return nil, nil, err
+	}
+
+	hasEnded := cluster.HasTerminalPhase(pod)
+	for i := range e.Interfaces {
+		a := &e.Interfaces[i]
+		if err := r.checkAvailability(ctx, c, a); err != nil {
+			return nil, nil, err
+		}
+		if hasEnded && !a.Foreign && len(a.Has) == 0 {
+			a.Pools, a.Automatic, a.Error = nil, nil, fmt.Sprintf("the pod has ended (%s), and needs no address", pod.Status.Phase)
+		}
+	}
+	c.MarkRenumberedAddresses(e.Interfaces)
+	e.Refused = r.lastRefusal(ctx, pod)
+	if r.checkMasters(ctx, e.Interfaces); !hasEnded {
+		e.Findings = why.WithoutRepetitions(c.JudgePod(ctx, pod, owner, e.Refused.Text != "", e.Interfaces), e.Interfaces)
+	}
+	return e, notes, nil
+}
+
+// readOwner returns the workload of a pod that waits for its network. It returns nil for any other pod, and if the workload
+// cannot be read.
+func (r *Reader) readOwner(ctx context.Context, pod *corev1.Pod) *why.Workload {
+	kindName, name := identity.TopOwner(pod)
+	kind, isKnown := manifest.FindWorkloadKind(kindName)
+	if !isKnown || !cluster.AwaitsAddress(pod) {
+		return nil
+	}
+	files, err := r.ReadWorkload(ctx, kind, pod.Namespace, name)
+	if err != nil {
+		return nil
+	}
+	return files.Objects[0].Workload()
+}
+
+// checkMasters gives an error to each interface that would get an address, and whose network's master is missing on one
+// of its nodes. It asks the ready agents, and passes over those that do not answer.
+func (r *Reader) checkMasters(ctx context.Context, choices []why.InterfacePoolChoice) {
+	wanted := map[string]bool{}
+	for _, choice := range choices {
+		for _, node := range choice.NodesThatNeedMasters() {
+			wanted[node] = true
+		}
+	}
+	if len(wanted) == 0 {
+		return
+	}
+	agents, _ := r.AgentPodsByNode(ctx, "") // The settings have a warning for that.
+	var asked []*corev1.Pod
+	for _, agent := range sortReadyAgentsFirst(agents) {
+		if wanted[agent.Spec.NodeName] && cluster.IsPodReady(agent) && len(asked) < maxNodesAskedForLinks {
+			asked = append(asked, agent)
+		}
+	}
+	links := r.DescribeNodes(ctx, asked)
+	for i := range choices {
+		choices[i].SetErrorIfMasterIsMissing(links)
+	}
+}
+
+// addCurrentAddresses adds the pod's current addresses to the explanations of its interfaces. Addresses that
+// are kept for the pod's name count as current too.
+func (r *Reader) addCurrentAddresses(ctx context.Context, pod *corev1.Pod, explanations []why.InterfacePoolChoice) error {
+	l := newAddressRecordsLoader(r)
+	err := runParallel(
+		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
+		func() error { return l.loadVirtualMachineEndpoints(ctx, []*corev1.Pod{pod}) },
+		func() error { return l.loadPools(ctx) },
+	)
+	if err != nil {
+		return err
+	}
+	add := func(a why.CurrentAddress) {
+		if a.Kept == nil && cluster.HasTerminalPhase(pod) { // Its status may show an address that another pod has by now.
+			return
+		}
+		for i := range explanations {
+			if explanations[i].Name == a.Interface {
+				explanations[i].AddCurrentAddress(a)
+			}
+		}
+	}
+	known := false
+	var kept []why.CurrentAddress
+	for _, e := range l.found.EffectiveEndpoints() {
+		if !e.Sticky && e.PodUID != string(pod.UID) {
+			continue
+		}
+		for _, a := range e.Addresses {
+			detail, err := cluster.DecodeAddressConfig(a.Detail)
+			current := why.CurrentAddressOf(&e, a, detail.Pool)
+			if e.Sticky && cluster.AwaitsAddress(pod) {
+				if e.PodUID == string(pod.UID) { // The ADD of another interface may have written the endpoint.
+					current.Kept.Standing = selection.Moved
+				}
+				kept, known = append(kept, current), true
+			} else if err == nil {
+				add(current)
+				known = true
+			}
+		}
+	}
+	for i := range explanations {
+		explanations[i].AddKeptAddresses(kept)
+	}
+	for _, e := range addressesInPodStatus(pod) {
+		if pools := l.found.PoolsContaining(e.Addr); !known && len(pools) > 0 {
+			add(why.CurrentAddress{Interface: e.Holder.Interface, Pool: pools[0], Addr: e.Addr})
+		}
+	}
+	return nil
+}
+
+// checkAvailability gives an error to an interface whose static address is taken, or whose pools are exhausted.
+func (r *Reader) checkAvailability(ctx context.Context, c *why.PoolChoiceInputs, iface *why.InterfacePoolChoice) error {
+	if !iface.MayNeedAddresses() {
+		return nil
+	}
+	holders := map[netip.Addr]string{}
+	for _, addr := range iface.Asks {
+		found, err := r.RecordsOfAddress(ctx, addr, iface.Namespace)
+		if err != nil {
+			return err
+		}
+		a := found.DescribeAddresses(addr)[0]
+		isOwn := a.Namespace == iface.Namespace && a.Pod == iface.Pod
+		if holder := describeHolder(&a); holder != "" && !isOwn {
+			holders[addr] = holder
+		}
+	}
+	iface.SetErrorIfAddressUnavailable(c.Pools, holders)
+	return nil
+}
+
+// describeHolder names the pod, owner or host that has an address. It returns "" if the address has no holder.
+func describeHolder(a *inventory.AddressDescription) string {
+	switch a.State {
+	case inventory.AssignedToPod, inventory.AwaitingPodStart:
+		return "pod " + a.Namespace + "/" + a.Pod
+	case inventory.KeptForOwnersNextPod, inventory.UsedByExternalHost, inventory.UsedByNodeInterface:
+		return a.KeptBy
+	}
+	return ""
+}
