@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -49,28 +48,22 @@ func parseCustomColumns(format string) (columns []customColumn, err error) {
 	return columns, nil
 }
 
-// withCustomColumns returns a table that has a row for each item of an output.
-func withCustomColumns(a commandOutput, columns []customColumn) (table commandOutput, err error) {
-	object, err := a.decodedFields()
-	if err != nil {
-		return table, err
-	}
-	for _, c := range columns {
+// printCustomColumns prints a table that has a row for each item of an output.
+func (s *cliSession) printCustomColumns(items []any) error {
+	table := commandOutput{rows: make([][]string, len(items))}
+	for _, c := range s.customColumns {
 		table.columns = append(table.columns, tableColumn{name: c.header})
 	}
-	items, _ := object[a.items].([]any) // An output may have none.
-	for _, item := range items {
-		var row []string
-		for _, c := range columns {
+	for i, item := range items {
+		for _, c := range s.customColumns {
 			cell, err := c.cellOf(item)
 			if err != nil {
-				return table, err
+				return err
 			}
-			row = append(row, cell)
+			table.rows[i] = append(table.rows[i], cell)
 		}
-		table.rows = append(table.rows, row)
 	}
-	return table, nil
+	return s.printTable(table)
 }
 
 func (c *customColumn) cellOf(item any) (string, error) {
@@ -89,5 +82,5 @@ func (c *customColumn) cellOf(item any) (string, error) {
 			texts = append(texts, text)
 		}
 	}
-	return cmp.Or(strings.Join(texts, ","), "<none>"), nil
+	return orNone(strings.Join(texts, ",")), nil
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -131,7 +132,18 @@ func TestFlagsAndNamesOfKubectlWork(t *testing.T) {
 	}
 	columns := filepath.Join(t.TempDir(), "columns")
 	c.must(os.WriteFile(columns, []byte("STATE COUNT\r\n.state .count\r\n"), 0o600))
+	piped := func(text string) string { // A shell makes such a file for <(...). It can be read only once.
+		r, w, err := os.Pipe()
+		c.must(err)
+		t.Cleanup(func() { r.Close() })
+		_, err = w.WriteString(text)
+		c.must(errors.Join(err, w.Close()))
+		return fmt.Sprint("/dev/fd/", r.Fd())
+	}
 	for line, want := range map[string]string{
+		"free habits --no-headers -o custom-columns-file=" + piped("STATE COUNT\n.state .count\n"): "assigned|2",
+		"free habits -o jsonpath-file=" + piped("{.pool}"):                                         "habits",
+
 		"show " + one + " --no-headers -o custom-columns=:.pools[*]":    "habits",
 		"show pools --no-headers -o custom-columns=:.pool":              "habits",
 		"free sp habits --no-headers -o custom-columns-file=" + columns: "assigned|2",

@@ -60,24 +60,23 @@ func (s *cliSession) addOutputFlags(cmd *cobra.Command) {
 	completeFlag(cmd, "output", fixedWords("json", "yaml", "name", "wide"))
 }
 
-// objectPrinter returns the printer for JSON, YAML or template output. It returns nil for tables and for `-o
-// name`, which this package prints itself.
-func (s *cliSession) objectPrinter() (printers.ResourcePrinter, error) {
-	switch s.output {
-	case "", "wide", "name":
-		return nil, nil
+// parseOutputFormat sets the printer or the columns that the flag -o asks for. It runs once, because their file may be a
+// pipe.
+func (s *cliSession) parseOutputFormat() (err error) {
+	if s.printsTable() || s.output == "name" {
+		return nil
 	}
-	if columns, err := parseCustomColumns(s.output); columns != nil || err != nil {
-		return nil, err
+	if s.customColumns, err = parseCustomColumns(s.output); s.customColumns != nil || err != nil {
+		return err
 	}
-	p, err := genericclioptions.NewJSONYamlPrintFlags().ToPrinter(s.output)
+	s.printer, err = genericclioptions.NewJSONYamlPrintFlags().ToPrinter(s.output)
 	if genericclioptions.IsNoCompatiblePrinterError(err) {
-		p, err = genericclioptions.NewKubeTemplatePrintFlags().ToPrinter(s.output)
+		s.printer, err = genericclioptions.NewKubeTemplatePrintFlags().ToPrinter(s.output)
 	}
 	if genericclioptions.IsNoCompatiblePrinterError(err) {
-		return nil, fmt.Errorf("there is no output format %q: type -o json, yaml, name, wide, custom-columns=COLUMNS or jsonpath=TEMPLATE", s.output)
+		return fmt.Errorf("there is no output format %q: type -o json, yaml, name, wide, custom-columns=COLUMNS or jsonpath=TEMPLATE", s.output)
 	}
-	return p, err
+	return err
 }
 
 // printsTable reports whether the output format is a table.
@@ -98,12 +97,8 @@ func (s *cliSession) withProgress(work func(step func(text string))) {
 
 // printInOutputFormat writes a command's output in the format that the flag -o selects.
 func (s *cliSession) printInOutputFormat(a commandOutput) error {
-	p, err := s.objectPrinter()
-	if err != nil {
-		return err
-	}
-	if p != nil {
-		return s.printObject(a, p)
+	if s.printsTable() {
+		return s.printTable(a)
 	}
 	if s.output == "name" {
 		for _, name := range a.names {
@@ -111,12 +106,16 @@ func (s *cliSession) printInOutputFormat(a commandOutput) error {
 		}
 		return nil
 	}
-	if columns, _ := parseCustomColumns(s.output); columns != nil { // objectPrinter has returned the error.
-		if a, err = withCustomColumns(a, columns); err != nil {
-			return err
-		}
+	object, err := decodedJSON(a.fields)
+	if err != nil {
+		return err
 	}
-	return s.printTable(a)
+	if s.customColumns != nil {
+		items, _ := object[a.items].([]any) // An output may have none.
+		return s.printCustomColumns(items)
+	}
+	object["apiVersion"], object["kind"] = outputAPIVersion, a.kind
+	return s.printer.PrintObj(&unstructured.Unstructured{Object: object}, s.out)
 }
 
 func (s *cliSession) printFittedTable(a commandOutput) {
@@ -163,27 +162,14 @@ func (s *cliSession) printTable(a commandOutput) error {
 	return w.Flush()
 }
 
-// decodedFields returns the fields as decoded JSON, without control characters.
-func (a *commandOutput) decodedFields() (map[string]any, error) {
-	text, err := json.Marshal(a.fields)
-	if err != nil {
-		return nil, err
-	}
-	object := map[string]any{}
-	if err := utiljson.Unmarshal(text, &object); err != nil {
-		return nil, err
+// decodedJSON returns fields as decoded JSON, without control characters.
+func decodedJSON(fields any) (object map[string]any, err error) {
+	text, err := json.Marshal(fields)
+	if err == nil {
+		err = utiljson.Unmarshal(text, &object)
 	}
 	replaceControlCharsInJSON(object)
-	return object, nil
-}
-
-func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) error {
-	object, err := a.decodedFields()
-	if err != nil {
-		return err
-	}
-	object["apiVersion"], object["kind"] = outputAPIVersion, a.kind
-	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.out)
+	return object, err
 }
 
 // replaceControlCharsInJSON replaces the control characters in every string of a decoded JSON value with

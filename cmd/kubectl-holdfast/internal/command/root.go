@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
+	"k8s.io/cli-runtime/pkg/printers"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/transport"
 	"k8s.io/klog/v2"
@@ -80,6 +81,9 @@ type cliSession struct {
 	allNamespaces bool
 	noHeaders     bool
 	verbosity     int
+	// At most one of these two is set, by parseOutputFormat.
+	printer       printers.ResourcePrinter
+	customColumns []customColumn
 }
 
 func newSession(streams genericiooptions.IOStreams) *cliSession {
@@ -134,7 +138,7 @@ func (s *cliSession) prepare(cmd *cobra.Command, _ []string) error {
 		log = textlogger.NewLogger(textlogger.NewConfig(textlogger.Verbosity(s.verbosity), textlogger.Output(s.errOut)))
 	}
 	cmd.SetContext(klog.NewContext(cmd.Context(), log))
-	_, err := s.objectPrinter()
+	err := s.parseOutputFormat()
 	if err != nil && slices.Contains([]string{"check", "status", "try"}, cmd.Name()) {
 		return &exitError{exitIncomplete, err}
 	}
