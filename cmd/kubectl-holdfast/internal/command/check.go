@@ -50,8 +50,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// auditFinding is a disagreement between the cluster's address records, such as a journal and an IPBlock. The
-// disagreement appeared in every snapshot that `kubectl holdfast check` took.
+// auditFinding is a disagreement between the cluster's address records, such as a journal and an IPBlock.
 type auditFinding struct {
 	Rule   string `json:"rule"`
 	Detail string `json:"detail"`
@@ -98,8 +97,7 @@ func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Du
 	return result
 }
 
-// printAuditResult prints the outcome of `kubectl holdfast check`. It returns an exitError if records
-// disagree or could not be read.
+// printAuditResult returns an exitError if records disagree or could not be read.
 func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 	a := commandOutput{kind: "CheckResult", items: "findings", fields: result, columns: []tableColumn{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
 	for _, f := range result.Findings {
@@ -111,9 +109,9 @@ func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 			return err
 		}
 	} else if len(result.Unread) == 0 && result.isPartial {
-		s.out.Line(fmt.Sprintf("the records that you may read agree: %s", result.summary))
+		s.out.Line("the records that you may read agree: " + result.summary)
 	} else if len(result.Unread) == 0 {
-		s.out.Line(fmt.Sprintf("all records agree: %s", result.summary))
+		s.out.Line("all records agree: " + result.summary)
 	}
 	s.printNotes(result.Notes)
 	switch {

@@ -18,7 +18,7 @@ import (
 // completionTimeout limits how long a shell waits for completions.
 const completionTimeout = 3 * time.Second
 
-// These words stand for kinds in completions, as do kubectl's names of workloads.
+// These words stand for kinds, as do kubectl's names of workloads.
 const (
 	pods       = "pod"
 	pools      = "pool"

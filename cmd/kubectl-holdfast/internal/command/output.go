@@ -82,6 +82,14 @@ func (s *cliSession) parseOutputFormat() (err error) {
 // printsTable reports whether the output format is a table.
 func (s *cliSession) printsTable() bool { return s.output == "" || s.output == "wide" }
 
+// countShown limits the rows of a long table, unless the format is wide.
+func (s *cliSession) countShown(rows, most int) int {
+	if s.output == "wide" {
+		return rows
+	}
+	return min(rows, most)
+}
+
 // fitsTerminal reports whether a person reads the default output. All other output is for scripts too, and has no colour.
 func (s *cliSession) fitsTerminal() bool { return s.out.IsTerminal && s.output == "" && !s.noHeaders }
 

@@ -39,13 +39,10 @@ func summarizePools(records *reader.AddressRecords, pools []view.Pool) []poolSum
 	summaries := []poolSummary{}
 	for i, usage := range records.UsageOfPools(pools, 0) {
 		pool := pools[i]
-		summary := poolSummary{Pool: pool.Name, Ranges: v2beta1.FormatRanges(pool.Addresses), Size: pool.Parts.Count(pool.Addresses), Waiting: pool.Waiting(), Disabled: pool.Stored.Spec.Disable}
-		for _, use := range usage.Uses {
-			if !slices.Contains([]inventory.AddressState{inventory.Free, inventory.HeldByNode, inventory.CoolingDown}, use.State) {
-				summary.Used += use.Count
-			}
-		}
-		summaries = append(summaries, summary)
+		summaries = append(summaries, poolSummary{
+			Pool: pool.Name, Ranges: v2beta1.FormatRanges(pool.Addresses), Size: pool.Parts.Count(pool.Addresses), Waiting: pool.Waiting(), Disabled: pool.Stored.Spec.Disable,
+			Used: usage.Count(inventory.States()...) - usage.Count(inventory.Free, inventory.HeldByNode, inventory.CoolingDown),
+		})
 	}
 	return summaries
 }
@@ -148,10 +145,7 @@ func formatLarge(n int64) string {
 }
 
 func (s *cliSession) printWaitingPods(waiting []reader.WaitingPod) error {
-	shown := waiting
-	if s.output != "wide" {
-		shown = waiting[:min(len(waiting), maxWaitingPods)]
-	}
+	shown := waiting[:s.countShown(len(waiting), maxWaitingPods)]
 	a := commandOutput{columns: []tableColumn{{name: "WAITING POD", tone: toneOfWaiting}, {name: "AGE"}, {name: "NODE", wide: true}, {name: "CAUSE"}}}
 	for _, pod := range shown {
 		a.rows = append(a.rows, []string{pod.Namespace + "/" + pod.Pod, ageOf(pod.Since), pod.Node, pod.Cause})

@@ -110,7 +110,7 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 		return releasePlan{}, errors.New("it is free already")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return releasePlan{}, fmt.Errorf("%s keeps it from pods", a.KeptBy)
-	case isKeptByEndpoint && isUsedByPod(a):
+	case isKeptByEndpoint && a.State.HasPod():
 		return releasePlan{}, fmt.Errorf("pod %s has it: delete the pod, and try again when it is gone", pod)
 	case a.Awaited:
 		return planDeletionOfEndpoint(ctx, r, records, a, "SpiderEndpoint "+pod+" had kept it for its first pod, and is deleted with all its addresses")
@@ -122,11 +122,12 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 	case a.Node == "":
 		return releasePlan{}, fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
-	return planReleaseOnNode(ctx, r, records, a)
-}
-
-func isUsedByPod(a inventory.AddressDescription) bool {
-	return a.State == inventory.AssignedToPod || a.State == inventory.AwaitingPodStart
+	reason, err := r.ReleaseAddressOnNode(ctx, a.Node, a.Address, true)
+	if err != nil {
+		return releasePlan{}, err
+	}
+	others, err := othersInJournal(records.Journals[a.Node], a.Address) // The agent releases all addresses of a pod that is gone.
+	return releasePlan{reason: reason, others: others, node: a.Node}, err
 }
 
 // planDeletionOfEndpoint plans the release of all addresses that the SpiderEndpoint of an absent pod keeps or requests.
@@ -144,22 +145,12 @@ func planDeletionOfEndpoint(ctx context.Context, r *reader.Reader, records *read
 			return plan, err
 		}
 		other := found.DescribeAddresses(listed.Addr)[0]
-		if isOwn := other.Namespace == a.Namespace && other.Pod == a.Pod; isOwn && isUsedByPod(other) {
+		if isOwn := other.Namespace == a.Namespace && other.Pod == a.Pod; isOwn && other.State.HasPod() {
 			return plan, fmt.Errorf("%s would go with it, and pod %s/%s has that: delete the pod, and try again when it is gone", listed.Addr, a.Namespace, a.Pod)
 		}
 		plan.others = append(plan.others, fmt.Sprintf("%s (%s)", listed.Addr, listed.Interface))
 	}
 	return plan, nil
-}
-
-// planReleaseOnNode asks the agent in a dry run. It releases all addresses of a pod that is gone.
-func planReleaseOnNode(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, a inventory.AddressDescription) (plan releasePlan, err error) {
-	plan.node = a.Node
-	if plan.reason, err = r.ReleaseAddressOnNode(ctx, a.Node, a.Address, true); err != nil {
-		return plan, err
-	}
-	plan.others, err = othersInJournal(records.Journals[a.Node], a.Address)
-	return plan, err
 }
 
 // othersInJournal returns the other addresses of the pod that has an address. A quarantined one has no pod.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
@@ -27,7 +28,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// renumberFlags holds the flags of `kubectl holdfast renumber`.
 type renumberFlags struct {
 	pool, ifname string
 	dryRun       dryRun
@@ -149,17 +149,22 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 	addr, isAddr := parseAddress(arg)
 	workload, _ := manifest.FindWorkloadKind(kind)
 	isSet := hasKind && workload.Kind == "StatefulSet"
-	isPool := hasKind && canonicalKind(kind) == "pool"
+	isPool := hasKind && canonicalKind(kind) == pools
 	isMachine := hasKind && canonicalKind(kind) == machines
 	pins := r.Pins()
 	switch {
 	case isAddr:
-		if namespace, err = pins.NamespaceKeepingAddress(ctx, addr); err != nil {
+		holder, err := pins.HolderOf(ctx, addr)
+		if err != nil {
 			return nil, err
 		}
+		if !holder.OutlivesPod() {
+			return nil, fmt.Errorf("no pod keeps %[1]s beyond its own end: kubectl holdfast show %[1]s says who has it", addr)
+		}
+		namespace = holder.Namespace
 	case isPool:
 		namespace = f.namespace
-	case !hasKind || canonicalKind(kind) == "pod":
+	case !hasKind || canonicalKind(kind) == pods:
 		if name, err = r.FindEndpointNameOfPod(ctx, namespace, cmp.Or(name, kind)); err != nil {
 			return nil, err
 		}
@@ -329,12 +334,10 @@ func poolsOfReplacement(inputs *why.PoolChoiceInputs, k *keptAddress) ([]string,
 	}
 	target, pod := inputs.Pools[k.Pool], k.nextPod.DeepCopy()
 	annotation := fmt.Sprintf(`{"ipv%d":[%q]}`, target.Spec.Family(), k.Pool)
-	pod.Annotations = map[string]string{}
-	maps.Copy(pod.Annotations, k.nextPod.Annotations)
 	for _, key := range []string{selection.PoolListAnnotation, application.SubnetAnnotation, application.SubnetListAnnotation} {
 		delete(pod.Annotations, key)
 	}
-	pod.Annotations[selection.PoolAnnotation] = annotation
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, selection.PoolAnnotation, annotation)
 	if _, _, err := usablePools(inputs, pod, k); err != nil {
 		return nil, err
 	}

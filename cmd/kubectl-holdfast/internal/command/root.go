@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -109,7 +110,10 @@ func (s *cliSession) newRootCommand(version string) *cobra.Command {
 			if len(args) == 0 {
 				return cmd.Help()
 			}
-			return unknownCommandError(cmd, args[0])
+			if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
+				return fmt.Errorf("there is no command %q: did you mean kubectl holdfast %s?", args[0], like[0])
+			}
+			return fmt.Errorf("there is no command %q: kubectl holdfast --help lists them", args[0])
 		},
 	}
 	root.SetIn(s.in)
@@ -160,13 +164,6 @@ func withKindJoined(args []string) []string {
 	return joined
 }
 
-func unknownCommandError(root *cobra.Command, name string) error {
-	if like := root.SuggestionsFor(name); len(like) > 0 {
-		return fmt.Errorf("there is no command %q: did you mean kubectl holdfast %s?", name, like[0])
-	}
-	return fmt.Errorf("there is no command %q: kubectl holdfast --help lists them", name)
-}
-
 // requireArgs returns a validator for the number of arguments. Its errors show example as a correct argument.
 func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
@@ -195,7 +192,6 @@ func (s *cliSession) restConfig() (*rest.Config, error) {
 	return config, nil
 }
 
-// newClusterReader returns a Reader for the cluster that the flags select.
 func (s *cliSession) newClusterReader() (*reader.Reader, error) {
 	config, err := s.restConfig()
 	if err != nil {
@@ -211,4 +207,40 @@ func (s *cliSession) selectedNamespace() (string, error) {
 	}
 	namespace, _, err := s.flags.ToRawKubeConfigLoader().Namespace()
 	return namespace, err
+}
+
+// fitHelp wraps the help of all commands at the terminal's width.
+func (s *cliSession) fitHelp(root *cobra.Command) {
+	printHelp := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if s.out.IsTerminal { // The lines of a description are broken for a pipe.
+			cmd.Long = regexp.MustCompile(`([^\n])\n([^\n])`).ReplaceAllString(cmd.Long, "$1 $2")
+		}
+		var text strings.Builder
+		cmd.SetOut(&text)
+		printHelp(cmd, args)
+		s.out.Help(text.String())
+	})
+}
+
+// addSignposts answers the words that people try because other tools have them. The help does not list them.
+func (s *cliSession) addSignposts(root *cobra.Command) {
+	add := func(word string, run func(args []string) error) {
+		root.AddCommand(&cobra.Command{Use: word, Hidden: true, DisableFlagParsing: true, RunE: func(_ *cobra.Command, args []string) error { return run(args) }})
+	}
+	add("version", func([]string) error {
+		s.out.Line("kubectl holdfast version " + root.Version)
+		s.errOut.Line("kubectl holdfast status shows the versions in the cluster.")
+		return nil
+	})
+	for instead, words := range map[string]string{
+		"show": "pools pool get list describe", "show ADDRESS": "history who", "show pool/NAME": "addresses ips map",
+		"show networks": "networks", "show subnets": "subnets", "why POD": "explain",
+	} {
+		for word := range strings.FieldsSeq(words) {
+			add(word, func([]string) error {
+				return fmt.Errorf("there is no command %q: type kubectl holdfast %s", word, instead)
+			})
+		}
+	}
 }

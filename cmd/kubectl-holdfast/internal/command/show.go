@@ -114,9 +114,9 @@ func (s *cliSession) showArgument(ctx context.Context, text string, withHistory 
 		return s.showPool(ctx, r, name, count)
 	case kind == networks:
 		return s.showNetworks(ctx, r, name)
-	case kind == "subnet" && name == "":
+	case kind == subnets && name == "":
 		return s.showAllSubnets(ctx, r)
-	case kind == "subnet":
+	case kind == subnets:
 		return s.showSubnet(ctx, r, name)
 	case kind == nodes:
 		records, err = r.RecordsOfNode(ctx, name)
@@ -141,7 +141,7 @@ func (s *cliSession) printAddresses(found *reader.AddressRecords, history *inven
 		if o := found.Origin; o.Application != "" {
 			s.errOut.Line(fmt.Sprintf("It is the automatic pool of %s, from SpiderSubnet %s.", o.Application, o.Subnet))
 		}
-	} else if err := s.printInOutputFormat(addressListOutput(found, history, time.Now())); err != nil {
+	} else if err := s.printInOutputFormat(addressListOutput(found, history)); err != nil {
 		return err
 	}
 	if history != nil && s.printsTable() {
@@ -165,9 +165,8 @@ func parseAddress(text string) (netip.Addr, bool) {
 // errInNoPool ends the message about an unused address that no pool has.
 var errInNoPool = errors.New("is in no pool: kubectl get spiderippools lists the subnets of all pools")
 
-// requireKnownAddress takes the result of looking up one address, and rejects a result that has nothing to
-// show. That is the case if the address's records could not be read, or if the address is unused and outside
-// every pool.
+// requireKnownAddress rejects the lookup of one address if it has nothing to show: the address's records could not be
+// read, or the address is unused and outside every pool.
 func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.AddressRecords, error) {
 	if err != nil {
 		return nil, err
@@ -181,20 +180,19 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 	return records, nil
 }
 
-// canonicalKind maps kubectl's names and short names of a kind to "pod", "vm", "pool", "subnet", "node" or "network". It
-// returns "" for other kinds.
+// canonicalKind maps kubectl's names and short names of a kind to one word. It returns "" for other kinds.
 func canonicalKind(text string) string {
 	switch strings.ToLower(text) {
 	case "pod", "pods", "po", "se", "spiderendpoint", "spiderendpoints":
-		return "pod"
+		return pods
 	case "pool", "pools", "sp", "spiderippool", "spiderippools":
-		return "pool"
+		return pools
 	case "subnet", "subnets", "ss", "spidersubnet", "spidersubnets":
-		return "subnet"
+		return subnets
 	case "vm", "vms", "vmi", "virtualmachine", "virtualmachines", "virtualmachineinstance":
-		return "vm"
+		return machines
 	case "node", "nodes", "no":
-		return "node"
+		return nodes
 	case "network", "networks", "net-attach-def", "network-attachment-definitions", "smc", "spidermultusconfigs":
 		return networks
 	}
@@ -214,7 +212,7 @@ func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word strin
 	case len(kinds) > 1:
 		return "", "", fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], word, kinds[0], word)
 	case r.HasSubnet(ctx, word):
-		return "subnet", word, nil
+		return subnets, word, nil
 	case canonicalKind(word) == subnets, canonicalKind(word) == pools, canonicalKind(word) == networks:
 		return canonicalKind(word), "", nil
 	case strings.Trim(word, "0123456789.") == "" || strings.Contains(word, ":"):
@@ -225,10 +223,8 @@ func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word strin
 	return "", "", fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", word, namespace)
 }
 
-// addressListOutput builds the output of `kubectl holdfast show`, with a row for each address. history
-// may be nil.
-func addressListOutput(records *reader.AddressRecords, history *inventory.AddressHistory, now time.Time) commandOutput {
-	addrs := records.DescribeAddresses(records.Addresses...)
+func addressListOutput(records *reader.AddressRecords, history *inventory.AddressHistory) commandOutput {
+	addrs, now := records.DescribeAddresses(records.Addresses...), time.Now()
 	a := commandOutput{
 		kind: "AddressList", items: "addresses",
 		fields: struct {
@@ -281,4 +277,71 @@ func formatAge(a inventory.AddressDescription, now time.Time) string {
 		return "<unknown>"
 	}
 	return duration.HumanDuration(now.Sub(a.Since))
+}
+
+// maxHoldersInTable is how many holders of an address the default output lists.
+const maxHoldersInTable = 10
+
+// findRecordsAndHistory reads the records of an address, and meanwhile asks the agents for its history. An
+// address that had a holder is shown even if its pool is gone.
+func findRecordsAndHistory(ctx context.Context, r *reader.Reader, addr netip.Addr, namespace string) (*reader.AddressRecords, *inventory.AddressHistory, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var history *inventory.AddressHistory
+	var warnings []string
+	fetched := make(chan struct{})
+	go func() {
+		defer close(fetched)
+		history, warnings = r.FetchAddressHistory(ctx, addr)
+	}()
+	records, err := r.RecordsOfAddress(ctx, addr, namespace)
+	if err != nil {
+		cancel()
+	}
+	<-fetched
+	if history == nil || len(history.Holders) == 0 {
+		records, err = requireKnownAddress(records, err)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	records.Warnings = append(warnings, records.Warnings...)
+	return records, history, nil
+}
+
+// printHistoryTable prints the last holders of an address, and how far back the list is complete.
+func (s *cliSession) printHistoryTable(h *inventory.AddressHistory) error {
+	if h.Answered == 0 {
+		return nil // The notes say why.
+	}
+	holders := h.Holders[:s.countShown(len(h.Holders), maxHoldersInTable)]
+	table := commandOutput{columns: []tableColumn{
+		{name: "LAST HOLDERS"}, {name: "INTERFACE"}, {name: "NODE"}, {name: "FROM"}, {name: "UNTIL"}, {name: "REASON"},
+		{name: "OWNER", wide: true}, {name: "UID", wide: true},
+	}}
+	for _, r := range holders {
+		table.rows = append(table.rows, []string{
+			r.Namespace + "/" + r.Pod, r.Interface, r.Node, formatTime(r.From), formatTime(r.Until),
+			orNone(string(r.Reason)), orNone(r.Owner), r.PodUID,
+		})
+	}
+	fmt.Fprintln(s.out)
+	if len(holders) == 0 {
+		s.out.Line("No agent remembers a pod with this address.")
+	} else if err := s.printInOutputFormat(table); err != nil {
+		return err
+	}
+	if more := len(h.Holders) - len(holders); more > 0 {
+		s.out.Line(fmt.Sprintf("-o wide lists %d earlier holders.", more))
+	}
+	s.out.Line(fmt.Sprintf("%d of %d agents answered. Their history is complete since %s (limited by node %s).", h.Answered, h.Agents, formatTime(h.CompleteSince), h.LimitedBy))
+	return nil
+}
+
+// formatTime returns a time in UTC, as the logs have it, or "<none>" for the zero time.
+func formatTime(t time.Time) string {
+	if t.IsZero() {
+		return "<none>"
+	}
+	return t.UTC().Format(time.RFC3339)
 }

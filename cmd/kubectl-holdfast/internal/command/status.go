@@ -83,7 +83,11 @@ func (s *cliSession) awaitStatus(ctx context.Context, timeout time.Duration) (re
 
 func pollStatus(ctx context.Context, r *reader.Reader, timeout time.Duration, step func(string)) (*health.Report, error) {
 	for end := time.Now().Add(timeout); ; r = r.Again() {
-		report, err := readStatus(ctx, r)
+		var report *health.Report
+		cluster, err := r.ReadHealth(ctx)
+		if err == nil {
+			report = new(health.Judge(cluster))
+		}
 		if works := err == nil && !report.Has(health.Failing) && !report.IsSlow; works || !time.Now().Before(end) {
 			return report, err
 		}
@@ -92,14 +96,6 @@ func pollStatus(ctx context.Context, r *reader.Reader, timeout time.Duration, st
 			return nil, errors.New("the wait was interrupted")
 		}
 	}
-}
-
-func readStatus(ctx context.Context, r *reader.Reader) (*health.Report, error) {
-	cluster, err := r.ReadHealth(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return new(health.Judge(cluster)), nil
 }
 
 // describeWait names the first component that fails.
@@ -140,9 +136,7 @@ func (s *cliSession) printStatus(report *health.Report, version string) error {
 	}
 	lacks := slices.Clone(report.Nodes)
 	slices.SortStableFunc(lacks, func(x, y health.Lack) int { return strings.Compare(fmt.Sprint(x.IsIntended), fmt.Sprint(y.IsIntended)) })
-	if s.output != "wide" {
-		lacks = lacks[:min(len(lacks), maxLacksInTable)]
-	}
+	lacks = lacks[:s.countShown(len(lacks), maxLacksInTable)]
 	fmt.Fprintln(s.out)
 	for _, lack := range lacks {
 		s.out.Wrap("", 2, lack.String())

@@ -13,24 +13,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 )
 
-// showSubnet answers `kubectl holdfast show subnet/NAME`.
+// showSubnet answers `kubectl holdfast show subnet/NAME`, with a row for each pool, each shortage and what is left.
 func (s *cliSession) showSubnet(ctx context.Context, r *reader.Reader, name string) error {
 	found, err := r.RecordsOfSubnet(ctx, name, true)
 	if err != nil {
 		return err
 	}
 	defer s.printNotes(found.Warnings)
-	return s.printInOutputFormat(subnetOutput(found.DescribeSubnet(found.View, name, found.Addresses), found.Warnings))
-}
-
-// subnetOutput builds a table with a row for each pool, a row for each shortage, and a row for what is left.
-func subnetOutput(d inventory.SubnetDescription, warnings []string) commandOutput {
+	d := found.DescribeSubnet(found.View, name, found.Addresses)
 	a := commandOutput{
 		kind: "SubnetPools", items: "pools",
 		fields: struct {
 			inventory.SubnetDescription
 			Missing []string `json:"missing,omitempty"`
-		}{d, warnings},
+		}{d, found.Warnings},
 		columns: []tableColumn{{name: "POOL"}, {name: "APPLICATION"}, {name: "SIZE"}, {name: "USED"}, {name: "RANGES"}, {name: "NOTE"}},
 	}
 	for _, p := range d.Pools {
@@ -42,7 +38,7 @@ func subnetOutput(d inventory.SubnetDescription, warnings []string) commandOutpu
 	}
 	left := fmt.Sprintf("left for pools, of %d addresses in %s", d.Size, d.Network)
 	a.rows = append(a.rows, []string{"<free>", "-", formatCount(d.Free), "-", subnetview.FormatRanges(d.FreeRanges), left})
-	return a
+	return s.printInOutputFormat(a)
 }
 
 // showAllSubnets answers `kubectl holdfast show subnets`.

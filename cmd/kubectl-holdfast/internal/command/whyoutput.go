@@ -261,7 +261,6 @@ func (e *explanation) table() commandOutput {
 	return a
 }
 
-// describeUsablePool says whether a pool that an interface may use has addresses left.
 func describeUsablePool(p *why.CandidatePool, exhausted bool) string {
 	if exhausted {
 		return "exhausted"
@@ -281,7 +280,6 @@ func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) str
 	return text
 }
 
-// abbreviateList joins the first few names, and appends the count of the others.
 func abbreviateList(names []string) string {
 	const shown = 3
 	text := strings.Join(names[:min(len(names), shown)], ",")

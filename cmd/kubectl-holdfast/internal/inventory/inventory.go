@@ -53,6 +53,9 @@ func (s AddressState) Word() string {
 	return string(s)
 }
 
+// HasPod reports whether a pod has the address, or is about to get it.
+func (s AddressState) HasPod() bool { return s == AssignedToPod || s == AwaitingPodStart }
+
 // AddressDescription describes how one address is used, and by which pod, node or external host.
 type AddressDescription struct {
 	Address netip.Addr   `json:"address"`
@@ -111,6 +114,45 @@ func (r *Records) DescribeAddresses(addrs ...netip.Addr) []AddressDescription {
 	return answers
 }
 
+// indexedRecords holds a cluster's address records, with indexes for lookups.
+type indexedRecords struct {
+	*Records
+	entries map[nodeAndAddress]*view.JournalEntry
+	// podNames holds the name of each pod, by its UID.
+	podNames map[string]string
+	// origins holds the subnet and application of each pool, by the pool's name.
+	origins     map[string]view.Origin
+	renumbering []renumber.Request
+	// evidence maps each address to its holders, according to pins, SpiderEndpoints and pod statuses.
+	evidence *holder.EvidenceByAddress
+}
+
+type nodeAndAddress struct {
+	node string
+	addr netip.Addr
+}
+
+func newIndexedRecords(r *Records) *indexedRecords {
+	v := &indexedRecords{Records: r, entries: map[nodeAndAddress]*view.JournalEntry{}, podNames: map[string]string{}, origins: map[string]view.Origin{}, renumbering: r.Renumbering()}
+	for _, pool := range r.Pools {
+		v.origins[pool.Name] = pool.Origin
+	}
+	for node, journal := range r.Journals {
+		for i := range journal {
+			v.entries[nodeAndAddress{node, journal[i].Addr}] = &journal[i]
+		}
+	}
+	objects := r.Evidence()
+	objects.Endpoints = slices.DeleteFunc(objects.Endpoints, func(e *holder.Endpoint) bool { return e.DeletionTimestamp != nil })
+	objects.Pods = slices.DeleteFunc(objects.Pods, func(p holder.Pod) bool { return !p.HasSandbox })
+	for _, pod := range r.Pods { // A pod without a sandbox has no address, but has not ended.
+		uid := identity.RuntimePodUID(pod.Pod)
+		v.podNames[uid], objects.Pods = pod.Name, append(objects.Pods, holder.Pod{UID: uid})
+	}
+	v.evidence = holder.Find(objects, holder.PolicyForInventory())
+	return v
+}
+
 // describeAddress describes an address from the most informative record that exists. It tries the journal of
 // the leasing node first, then the pin in the IPBlock, then a pod's SpiderEndpoint or status, and last the
 // lease.
@@ -167,8 +209,7 @@ func namesOfPoolsOffering(pools []view.Pool, addr netip.Addr) (names []string) {
 	return names
 }
 
-// fillFromJournal fills in the address's description from the journal of the node that leases the address.
-// That journal decides which pod gets the address next.
+// fillFromJournal takes the entry of the node that leases the address, whose journal decides which pod gets it next.
 func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *view.JournalEntry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
@@ -205,8 +246,7 @@ func describeExternalHost(mac string) string {
 	return "the host with MAC address " + mac
 }
 
-// fillFromPin fills in the address's description from its pin in the IPBlock. The pin names the address's
-// owner even after the pod is gone.
+// fillFromPin takes the holder of the pin, which names the address's owner even after the pod is gone.
 func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 	a.Interface = h.Interface
 	switch h.Kind {
@@ -225,8 +265,7 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 	}
 	a.Namespace, a.Pod = h.Namespace, h.Name
 	v.fillAddressOwner(a, h)
-	bearer, runs := v.findPodUsingPin(h)
-	switch {
+	switch bearer, runs := v.findPodUsingPin(h); {
 	case v.Pods == nil:
 		a.State = StateUnknown
 	case runs:
@@ -239,20 +278,18 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 // findPodUsingPin returns the name of the pod that uses a pinned address, and whether that pod exists. For a
 // virtual machine, the pod's name differs from the name in the pin.
 func (v *indexedRecords) findPodUsingPin(h lease.Holder) (pod string, exists bool) {
-	name := h.Key()
 	if h.EndsWithPod() {
-		return h.Name, v.Pods[name] != nil
+		return h.Name, v.Pods[h.Key()] != nil
 	}
-	e := v.EffectiveEndpoint(name)
+	e := v.EffectiveEndpoint(h.Key())
 	if e == nil {
-		return h.Name, h.Kind == lease.HolderPodName && v.Pods[name] != nil
+		return h.Name, h.Kind == lease.HolderPodName && v.Pods[h.Key()] != nil
 	}
 	pod, exists = v.podNames[e.PodUID]
 	return pod, exists
 }
 
-// fillFromPod fills in the address's description from a pod's SpiderEndpoint or status. It returns false if
-// no SpiderEndpoint and no pod status lists the address.
+// fillFromPod reports whether a pod's SpiderEndpoint or status lists the address.
 func (v *indexedRecords) fillFromPod(a *AddressDescription) bool {
 	pods := slices.DeleteFunc(v.evidence.RankedHolders(a.Address), isPin)
 	if len(pods) == 0 {
@@ -279,7 +316,7 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 	}
 	f := v.factsAfterPod(h)
 	verdict := keep.Decide(lease.Pin{Addr: a.Address, Identity: h.Identity()}, a.Node, f)
-	if hasPod := a.State == AssignedToPod || a.State == AwaitingPodStart; hasPod && verdict == keep.Awaited {
+	if a.State.HasPod() && verdict == keep.Awaited {
 		verdict = keep.Wanted // The journal is newer than the endpoint.
 	}
 	a.Wanted, a.Retained, a.Awaited = verdict == keep.Wanted, verdict == keep.Retained, verdict == keep.Awaited

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"go4.org/netipx"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
@@ -18,6 +19,16 @@ type PoolUsage struct {
 	// Free are the first free addresses: a pod on any node can get them now.
 	Free []netip.Addr          `json:"free"`
 	Uses []AddressCountInState `json:"uses"`
+}
+
+// Count returns the number of addresses in some states.
+func (u PoolUsage) Count(states ...AddressState) (count int64) {
+	for _, use := range u.Uses {
+		if slices.Contains(states, use.State) {
+			count += use.Count
+		}
+	}
+	return count
 }
 
 // AddressCountInState counts the addresses of a pool that are in one state, such as free or assigned. Held
@@ -51,7 +62,9 @@ func (r *Records) UsageOfPools(pools []view.Pool, count int) []PoolUsage {
 }
 
 func (v *indexedRecords) usageOfPool(pool view.Pool, taken []netip.Addr, count int) PoolUsage {
-	counts := map[AddressCountInState]int64{}
+	free, counts := v.withoutReserved(pool.Addresses), map[AddressCountInState]int64{}
+	left := pool.Parts.Count(free)
+	reserved := pool.Parts.Count(pool.Addresses) - left
 	for _, addr := range taken {
 		a := v.describeAddress(addr)
 		u := AddressCountInState{State: a.State}
@@ -59,13 +72,6 @@ func (v *indexedRecords) usageOfPool(pool view.Pool, taken []netip.Addr, count i
 			u.Node = a.Node
 		}
 		counts[u]++
-	}
-	free := v.withoutReserved(pool.Addresses)
-	reserved := pool.Parts.Count(pool.Addresses) - pool.Parts.Count(free)
-	left := pool.Parts.Count(free)
-	used := map[netip.Addr]bool{}
-	for _, addr := range taken {
-		used[addr] = true
 		if free.Contains(addr) {
 			left--
 		} else {
@@ -74,13 +80,14 @@ func (v *indexedRecords) usageOfPool(pool view.Pool, taken []netip.Addr, count i
 	}
 	counts[AddressCountInState{State: Reserved}] += reserved
 	counts[AddressCountInState{State: Free}] = left
-	usage := PoolUsage{Pool: pool.Name, Free: lowestUnusedAddresses(free, pool.Parts, used, count)}
-	order := States()
+
+	usage := PoolUsage{Pool: pool.Name, Free: lowestUnusedAddresses(free, pool.Parts, sets.New(taken...), count)}
 	for u, n := range counts {
 		if u.Count = n; n > 0 || u.State == Free {
 			usage.Uses = append(usage.Uses, u)
 		}
 	}
+	order := States()
 	slices.SortFunc(usage.Uses, func(x, y AddressCountInState) int {
 		return cmp.Or(slices.Index(order, x.State)-slices.Index(order, y.State), cmp.Compare(y.Count, x.Count), cmp.Compare(x.Node, y.Node))
 	})
@@ -114,26 +121,21 @@ func (r *Records) LeasedOrPinnedAddresses(set *netipx.IPSet) (taken []netip.Addr
 	return taken
 }
 
-// withoutReserved returns a set without the addresses of SpiderReservedIPs.
 func (r *Records) withoutReserved(set *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(set)
 	for _, reserved := range r.Reserved {
 		b.RemoveSet(reserved.Addresses)
 	}
-	left, err := b.IPSet()
-	if err != nil {
-		return set // This cannot happen, because an IPSet has no invalid addresses.
-	}
+	left, _ := b.IPSet() // An IPSet has no invalid addresses.
 	return left
 }
 
-// lowestUnusedAddresses returns up to count addresses of the set that are not used, lowest first.
-func lowestUnusedAddresses(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
+func lowestUnusedAddresses(set *netipx.IPSet, parts *v2beta1.PerNode, used sets.Set[netip.Addr], count int) []netip.Addr {
 	free := []netip.Addr{}
 	for _, r := range set.Ranges() {
 		for addr := r.From(); addr.IsValid() && !r.To().Less(addr) && len(free) < count; addr = addr.Next() {
-			if !used[addr] && parts.Offers(addr) {
+			if !used.Has(addr) && parts.Offers(addr) {
 				free = append(free, addr)
 			}
 		}

@@ -58,14 +58,6 @@ func (p Pins) HolderOf(ctx context.Context, addr netip.Addr) (lease.Holder, erro
 	return pin.Holder(), nil
 }
 
-// NamespaceKeepingAddress returns the namespace of the pod name or virtual machine that an address is pinned to.
-func (p Pins) NamespaceKeepingAddress(ctx context.Context, addr netip.Addr) (string, error) {
-	if holder, err := p.HolderOf(ctx, addr); err != nil || holder.OutlivesPod() {
-		return holder.Namespace, err
-	}
-	return "", fmt.Errorf("no pod keeps %[1]s beyond its own end: kubectl holdfast show %[1]s says who has it", addr)
-}
-
 // FindEndpointNameOfPod returns the name of the virtual machine that a pod runs, or else the pod's own name.
 func (r *Reader) FindEndpointNameOfPod(ctx context.Context, namespace, name string) (string, error) {
 	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
@@ -146,17 +138,12 @@ func isRestartedByRollout(set *appsv1.StatefulSet, ordinal int32) bool {
 }
 
 // CountObtainableAddresses returns how many addresses of a pool are free, or held by a node.
-func (r *Reader) CountObtainableAddresses(ctx context.Context, name string) (count int64, err error) {
+func (r *Reader) CountObtainableAddresses(ctx context.Context, name string) (int64, error) {
 	found, pool, err := r.RecordsOfPool(ctx, name, false)
 	if err != nil {
 		return 0, err
 	}
-	for _, use := range found.UsageOfPool(pool, 0).Uses {
-		if use.State == inventory.Free || use.State == inventory.HeldByNode {
-			count += use.Count
-		}
-	}
-	return count, nil
+	return found.UsageOfPool(pool, 0).Count(inventory.Free, inventory.HeldByNode), nil
 }
 
 // PatchPoolAnnotations sets annotations of a pool. A nil value removes its annotation.
