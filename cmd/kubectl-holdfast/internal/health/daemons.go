@@ -53,11 +53,9 @@ func (d *Daemons) leaderAmong(component string) *corev1.Pod {
 	return nil
 }
 
-// NodesThatNeedAnAgent returns the nodes that the agent's DaemonSet selects. If it selects none, or is not known,
-// every node with Linux needs one.
-func (d *Daemons) NodesThatNeedAnAgent() map[string]bool { return d.nodesThatNeed(Agent) }
-
-func (d *Daemons) nodesThatNeed(component string) map[string]bool {
+// NodesThatNeed returns the nodes that a component's DaemonSet selects. If the agent's selects none, or is not known,
+// every node with Linux needs an agent.
+func (d *Daemons) NodesThatNeed(component string) map[string]bool {
 	set, selected, linux := d.SetOf(component), map[string]bool{}, map[string]bool{}
 	for _, node := range d.Nodes {
 		if set != nil && selects(set, node) {
@@ -86,7 +84,7 @@ func selects(set *appsv1.DaemonSet, node *corev1.Node) bool {
 // judgeDaemon compares the pods of a component with the nodes that need one.
 func (d *Daemons) judgeDaemon(name string) (Component, []Lack) {
 	c := Component{Name: name, Verdict: OK, Versions: map[string]int{}}
-	set, needed, pods := d.SetOf(name), d.nodesThatNeed(name), d.bestPodByNode(name)
+	set, needed, pods := d.SetOf(name), d.NodesThatNeed(name), d.bestPodByNode(name)
 	var lacks []Lack
 	for _, node := range d.Nodes {
 		pod := pods[node.Name]

@@ -94,7 +94,8 @@ func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *
 	case hasPodTemplate(u):
 		o.decodeOtherWorkload()
 	}
-	if o.Kind.ClusterScoped || isClusterScopedPrerequisite(written) {
+	// A dry run of another object may fail without an object of these kinds, which have no namespace either.
+	if o.Kind.ClusterScoped || slices.Contains([]string{"PriorityClass", "RuntimeClass", "CustomResourceDefinition"}, written.Kind) {
 		o.Namespace = ""
 	}
 	if o.Name != "" {
@@ -108,12 +109,6 @@ func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *
 		return nil
 	}
 	return f.appendObject(o)
-}
-
-// isClusterScopedPrerequisite reports whether a kind has no namespace, and a dry run of another object may fail
-// without an object of this kind.
-func isClusterScopedPrerequisite(k Kind) bool {
-	return slices.Contains([]string{"PriorityClass", "RuntimeClass", "CustomResourceDefinition"}, k.Kind)
 }
 
 func (o *Object) id() objectID { return objectID{o.Kind.GroupKind(), o.Namespace, o.Name} }

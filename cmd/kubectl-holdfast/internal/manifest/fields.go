@@ -77,7 +77,6 @@ func describeUnknownField(name string, known map[string]reflect.Type) string {
 	return "unknown field: check its spelling and its indentation"
 }
 
-// describeType tells the user how to write a value of the type.
 func describeType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Int, reflect.Int32, reflect.Int64:

@@ -86,3 +86,16 @@ func isMisspelledKind(k Kind) bool {
 	}
 	return false
 }
+
+// FindWorkloadKind returns the kind of Kubernetes' own workloads that kubectl means by a word, such as "deploy".
+func FindWorkloadKind(word string) (Kind, bool) {
+	shortNames := map[string]string{"Deployment": "deploy", "StatefulSet": "sts", "DaemonSet": "ds", "ReplicaSet": "rs", "ReplicationController": "rc", "CronJob": "cj"}
+	for _, k := range knownKinds() {
+		name := strings.TrimSuffix(strings.ToLower(word), "."+k.Group)
+		isMeant := name != "" && slices.Contains([]string{strings.ToLower(k.Kind), k.Resource, shortNames[k.Kind]}, name)
+		if _, makesPods := podSourceOf(k.newValue()); isMeant && makesPods && k.Kind != "Pod" {
+			return k, true
+		}
+	}
+	return Kind{}, false
+}

@@ -138,3 +138,12 @@ func Accepted[T metav1.Object](f *Files) (objects []*Object, values []T) {
 	}
 	return objects, values
 }
+
+// FromStored returns files that have only the cluster's version of an object. stored is the API server's response.
+func FromStored(o *Object, stored []byte) (*Files, error) {
+	if err := o.Adopt(stored); err != nil {
+		return nil, err
+	}
+	o.Stored, o.place = o.Value, "the cluster"
+	return &Files{Objects: []*Object{o}, IsStored: true, namespace: o.Namespace, byID: map[objectID]*Object{o.id(): o}}, nil
+}

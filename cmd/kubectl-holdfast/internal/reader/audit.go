@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
@@ -113,7 +114,7 @@ func (b *auditBuilder) addJournals(ctx context.Context) {
 	}
 	needsAgent := sync.OnceValue(func() map[string]bool {
 		daemons.Sets, _ = b.daemonSets(ctx) // Without them, every node needs one.
-		return daemons.NodesThatNeedAnAgent()
+		return daemons.NodesThatNeed(health.Agent)
 	})
 	byName := map[string]*audit.Host{}
 	var asked []*corev1.Pod

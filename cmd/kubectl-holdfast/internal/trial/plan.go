@@ -283,7 +283,7 @@ func (p *Plan) countAddressesLeft(ctx context.Context, r *reader.Reader, choices
 	least, pools := int64(2*maxGroupSize), map[string]bool{}
 	for _, choice := range choices {
 		for _, version := range []int64{4, 6} {
-			names, left := choice.UsablePoolsIfAllExhausted(p.pools, version, func(string) bool { return true }), int64(0)
+			names, left := choice.UsablePools(p.pools, version), int64(0)
 			for _, name := range names {
 				n, err := r.CountObtainableAddresses(ctx, name)
 				if err != nil {

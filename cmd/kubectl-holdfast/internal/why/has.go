@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -69,11 +71,12 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsB
 			return
 		}
 	}
-	staysExhausted := func(pool string) bool {
-		return pools.IsExhausted(pool) && !slices.ContainsFunc(a.freed, pools[pool].Spec.Has)
+	hasRoom := func(pool string) bool {
+		return !pools.IsExhausted(pool) || slices.ContainsFunc(a.freed, pools[pool].Spec.Has)
 	}
 	for _, version := range []int64{4, 6} {
-		if a.needsAddress(version) && len(a.UsablePoolsIfAllExhausted(pools, version, staysExhausted)) > 0 {
+		usable := a.UsablePools(pools, version)
+		if a.needsAddress(version) && len(usable) > 0 && !slices.ContainsFunc(usable, hasRoom) {
 			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
 			return
 		}
@@ -92,23 +95,12 @@ func (a *InterfacePoolChoice) fail(format string, args ...any) {
 	a.Error, a.NoNewAddress, a.Has = fmt.Sprintf(format, args...), "", nil
 }
 
-// usablePools returns the names of the interface's usable pools of one IP version.
-func (a *InterfacePoolChoice) usablePools(pools forecast.PoolsByName, ipVersion int64) []string {
-	return a.UsablePoolsIfAllExhausted(pools, ipVersion, func(string) bool { return true })
-}
-
-// UsablePoolsIfAllExhausted returns the names of the pools in which the pod waits for a free address. These
-// are the interface's usable pools of one IP version. The result is nil if any of them has an address left,
-// because the pod then need not wait.
-func (a *InterfacePoolChoice) UsablePoolsIfAllExhausted(pools forecast.PoolsByName, ipVersion int64, exhausted func(pool string) bool) (names []string) {
+// UsablePools returns the names of the interface's usable pools of one IP version.
+func (a *InterfacePoolChoice) UsablePools(pools forecast.PoolsByName, ipVersion int64) (names []string) {
 	for _, p := range a.Pools {
-		if p.Refused != "" || pools[p.Name].Spec.Family() != ipVersion {
-			continue
+		if p.Refused == "" && pools[p.Name].Spec.Family() == ipVersion {
+			names = append(names, p.Name)
 		}
-		if !exhausted(p.Name) {
-			return nil
-		}
-		names = append(names, p.Name)
 	}
 	return names
 }
@@ -131,4 +123,40 @@ func (a *InterfacePoolChoice) explainAddress(addr netip.Addr, pool string, outli
 		return "the pools before this one had no address left when the pod started"
 	}
 	return "this pool is the first that the pod may use"
+}
+
+// NodesThatNeedMasters returns the nodes on which the interface would be attached to a master. It returns none for an
+// interface that has an error already, or whose pod runs.
+func (a *InterfacePoolChoice) NodesThatNeedMasters() (names []string) {
+	if a.Error != "" || len(a.masters) == 0 || a.input == nil || a.input.Pod.Status.PodIP != "" {
+		return nil
+	}
+	for _, node := range a.candidates {
+		names = append(names, node.Name)
+	}
+	return names
+}
+
+// SetErrorIfMasterIsMissing sets the field Error if one of the interface's nodes lacks a master of its network. A node
+// without an entry in links is not judged.
+func (a *InterfacePoolChoice) SetErrorIfMasterIsMissing(links map[string]nodeinfo.Links) {
+	var lacking []string
+	var first refusal.Refusal
+	for _, node := range a.NodesThatNeedMasters() {
+		for _, master := range a.masters {
+			if _, has := links[node].Find(master); has || links[node] == nil {
+				continue
+			}
+			if lacking = append(lacking, node); len(lacking) == 1 {
+				first = refusal.MissingMaster(a.Network, master, node, links[node].DescribeNICs())
+			}
+			break
+		}
+	}
+	if len(lacking) > 0 {
+		a.fail("%s", first.String())
+	}
+	if len(lacking) > 1 {
+		a.Error += fmt.Sprintf(". %d of the pod's %d nodes lack it", len(lacking), len(a.candidates))
+	}
 }

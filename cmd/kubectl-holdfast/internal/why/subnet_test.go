@@ -100,7 +100,7 @@ func TestPodOfADeploymentWaitsInItsAutomaticPool(t *testing.T) {
 	if err != nil || choices[0].Error != "" {
 		t.Fatal(choices, err)
 	}
-	if got := choices[0].UsablePoolsIfAllExhausted(c.Pools, 4, func(string) bool { return true }); !slices.Equal(got, []string{"auto4-web-eth0-12345"}) {
+	if got := choices[0].UsablePools(c.Pools, 4); !slices.Equal(got, []string{"auto4-web-eth0-12345"}) {
 		t.Errorf("the pod waits in %q", got)
 	}
 }

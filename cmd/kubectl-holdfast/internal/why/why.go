@@ -159,7 +159,9 @@ func (c *PoolChoiceInputs) ExplainPod(pod *corev1.Pod) []InterfacePoolChoice {
 func (c *PoolChoiceInputs) explainInterface(facts *forecast.Facts, pod *selection.Pod, name string, nodes []corev1.Node) (answers []InterfacePoolChoice) {
 	for i := range nodes {
 		answer := c.explainForecast(facts.Foresee(pod, name, &nodes[i]))
-		same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
+		same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool {
+			return a.Error == answer.Error && a.From == answer.From && slices.Equal(a.Pools, answer.Pools)
+		})
 		if same < 0 {
 			answers = append(answers, answer)
 			same = len(answers) - 1
@@ -181,10 +183,6 @@ func (c *PoolChoiceInputs) candidateNodes(pod *corev1.Pod) []corev1.Node {
 		return []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}}
 	}
 	return nodes
-}
-
-func sameExplanation(x, y *InterfacePoolChoice) bool {
-	return x.Error == y.Error && x.From == y.From && slices.Equal(x.Pools, y.Pools)
 }
 
 // explainForecast explains the choice of pools for an interface on one node.
@@ -238,8 +236,7 @@ func (c *PoolChoiceInputs) addRefusedPools(a *InterfacePoolChoice, refused []sel
 	}
 }
 
-// recordPoolSelectionError records in the interface's explanation the error with which an agent would refuse
-// the pod. It does nothing if err is nil.
+// recordPoolSelectionError records the error with which an agent would refuse the pod, if there is one.
 func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err error) {
 	if err == nil {
 		return
