@@ -35,20 +35,17 @@ func (s *Screen) Table(headers []string, rows [][]Span) {
 			line += s.Paint(cell) + strings.Repeat(" ", widths[i]+columnGap-uniseg.StringWidth(Plain(cell.Text)))
 		}
 		if wrapsLast {
-			s.printLastColumn(line, row[beside], left-columnGap)
+			last, width := row[beside], left-columnGap
+			for _, piece := range breakLines(Plain(last.Text), width, width) {
+				fmt.Fprintln(s, line+s.Paint(Span{piece, last.Tone}))
+				line = strings.Repeat(" ", s.Width-width)
+			}
 			continue
 		}
 		fmt.Fprintln(s, strings.TrimRight(line, " "))
 		if n > 0 {
 			s.printBelow(headers[beside:], row[beside:])
 		}
-	}
-}
-
-func (s *Screen) printLastColumn(line string, cell Span, width int) {
-	for _, piece := range breakLines(Plain(cell.Text), width, width) {
-		fmt.Fprintln(s, line+s.Paint(Span{piece, cell.Tone}))
-		line = strings.Repeat(" ", s.Width-width)
 	}
 }
 

@@ -59,7 +59,7 @@ func chooseMove(seen []*observation) *Move {
 // the result in its status.
 func (t *trial) moveAddress(ctx context.Context, m *Move) (*Move, error) {
 	plan := probe.Plan{Token: t.id, Patience: followPatience, Targets: []probe.Target{{From: m.Address, To: m.Gateway, IsGateway: true}}}
-	pod := t.newPod(m.to, roleProbe, t.Plan, "probe", "--plan", encode(plan), "--to", corev1.TerminationMessagePathDefault)
+	pod := t.newPod(m.to, roleProbe, "probe", "--plan", encode(plan), "--to", corev1.TerminationMessagePathDefault)
 	pod.Annotations[selection.AddressesAnnotation] = encode(map[string][]netip.Addr{t.Interface: {m.Address}})
 	if _, err := t.createPod(ctx, pod); err != nil {
 		return nil, err

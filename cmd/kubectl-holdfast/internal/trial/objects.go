@@ -20,13 +20,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/apimachinery/pkg/util/rand"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
-	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
@@ -44,38 +42,18 @@ const (
 	nobody = 65534
 )
 
-// objects creates and removes the objects of one trial. They all belong to a Job without pods, whose deadline the
-// command keeps extending. If the command is killed, Kubernetes deletes that Job, and with it all else.
-type objects struct {
-	kube      *kube.Clients
-	namespace string
-	// id is the name of the Job and of the Service, and begins those of the pods.
-	id    string
-	owner metav1.OwnerReference
-	// ownerNode gives the Job its image, because policies for images also judge the template of a Job without pods.
-	ownerNode Node
-	// pullSecrets are those of the flag.
-	pullSecrets []string
-	podCount    int
-	endTimeout  time.Duration
-	explainer   *refusal.Explainer
+func (t *trial) jobs(request *rest.Request) *rest.Request {
+	return request.AbsPath("/apis/batch/v1").Namespace(t.Namespace).Resource("jobs")
 }
 
-func newObjects(client *kube.Clients, namespace string, endTimeout time.Duration) *objects {
-	return &objects{kube: client, namespace: namespace, id: "holdfast-try-" + rand.String(8), endTimeout: endTimeout, explainer: refusal.NewExplainer()}
-}
-
-func (x *objects) jobs(request *rest.Request) *rest.Request {
-	return request.AbsPath("/apis/batch/v1").Namespace(x.namespace).Resource("jobs")
-}
-
-// whileOwned creates the Job, calls run, and removes all objects.
-func (x *objects) whileOwned(ctx context.Context, run func(context.Context) error) error {
+// whileOwned creates a Job without pods, calls run, and removes all objects. They all belong to that Job, whose deadline
+// the command keeps extending. If the command is killed, Kubernetes deletes the Job, and with it all else.
+func (t *trial) whileOwned(ctx context.Context, run func(context.Context) error) error {
 	began := time.Now()
 	// An interrupted request might create the Job after its deletion.
-	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), x.endTimeout)
+	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.StartTimeout)
 	defer cancel()
-	if err := x.createOwner(creating); err != nil {
+	if err := t.createOwner(creating); err != nil {
 		return err
 	}
 	running, stop := context.WithCancel(ctx)
@@ -83,44 +61,45 @@ func (x *objects) whileOwned(ctx context.Context, run func(context.Context) erro
 	extending.Go(func() {
 		for clock.Sleep(running, ownerLifetime/4, nil) {
 			patch := fmt.Sprintf(`{"spec":{"activeDeadlineSeconds":%.0f}}`, (time.Since(began) + ownerLifetime).Seconds())
-			x.jobs(x.kube.REST().Patch(types.MergePatchType)).Name(x.id).Body([]byte(patch)).Do(running) // The next one makes up for a failure.
+			t.jobs(t.kube.REST().Patch(types.MergePatchType)).Name(t.id).Body([]byte(patch)).Do(running) // The next one makes up for a failure.
 		}
 	})
 	err := run(running)
 	stop()
 	extending.Wait()
-	if left := x.removeAll(context.WithoutCancel(ctx)); left != nil {
-		return fmt.Errorf("%v; Kubernetes deletes the objects with the label %s=%s in namespace %s", left, instanceLabel, x.id, x.namespace)
+	if left := t.removeAll(context.WithoutCancel(ctx)); left != nil {
+		return fmt.Errorf("%v; Kubernetes deletes the objects with the label %s=%s in namespace %s", left, instanceLabel, t.id, t.Namespace)
 	}
 	return err
 }
 
-func (x *objects) createOwner(ctx context.Context) error {
-	template := x.newPod(x.ownerNode, "owner", nil)
+func (t *trial) createOwner(ctx context.Context) error {
+	// Policies for images also judge the template of a Job without pods, so it has the image of a node.
+	template := t.newPod(t.Groups[0][0], "owner")
 	job := &batchv1.Job{
-		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: metav1.ObjectMeta{Name: x.id, Labels: template.Labels},
+		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: metav1.ObjectMeta{Name: t.id, Labels: template.Labels},
 		Spec: batchv1.JobSpec{
 			Parallelism: new(int32(0)), Completions: new(int32(1)), Template: corev1.PodTemplateSpec{Spec: template.Spec},
 			ActiveDeadlineSeconds: new(int64(ownerLifetime.Seconds())), TTLSecondsAfterFinished: new(int32(0)),
 		},
 	}
-	result := x.jobs(x.kube.REST().Post()).SetHeader("Content-Type", "application/json").SetHeader("Accept", "application/json").Body([]byte(encode(job))).Do(ctx)
+	result := t.jobs(t.kube.REST().Post()).SetHeader("Content-Type", "application/json").SetHeader("Accept", "application/json").Body([]byte(encode(job))).Do(ctx)
 	if err := result.Error(); err != nil {
 		return fmt.Errorf("create the Job that owns the trial's pods: %w", err)
 	}
 	text, _ := result.Raw()
 	err := json.Unmarshal(text, job)
-	x.owner = metav1.OwnerReference{APIVersion: "batch/v1", Kind: "Job", Name: x.id, UID: job.UID}
+	t.owner = metav1.OwnerReference{APIVersion: "batch/v1", Kind: "Job", Name: t.id, UID: job.UID}
 	return err
 }
 
 // removeAll removes the objects, and waits until the pods have released their addresses.
-func (x *objects) removeAll(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*x.endTimeout)
+func (t *trial) removeAll(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*t.StartTimeout)
 	defer cancel()
-	errService := x.kube.Services(x.namespace).Delete(ctx, x.id, metav1.DeleteOptions{})
-	errJob := x.jobs(x.kube.REST().Delete()).Name(x.id).Param("propagationPolicy", string(metav1.DeletePropagationBackground)).Do(ctx).Error()
-	return errors.Join(ignoreNotFound(errService), ignoreNotFound(errJob), x.deletePods(ctx, roleProbe+","+roleBackend))
+	errService := t.kube.Services(t.Namespace).Delete(ctx, t.id, metav1.DeleteOptions{})
+	errJob := t.jobs(t.kube.REST().Delete()).Name(t.id).Param("propagationPolicy", string(metav1.DeletePropagationBackground)).Do(ctx).Error()
+	return errors.Join(ignoreNotFound(errService), ignoreNotFound(errJob), t.deletePods(ctx, roleProbe+","+roleBackend))
 }
 
 func ignoreNotFound(err error) error {
@@ -131,9 +110,9 @@ func ignoreNotFound(err error) error {
 }
 
 // deletePods deletes the pods with some roles, and waits until they are gone.
-func (x *objects) deletePods(ctx context.Context, roles string) error {
-	pods, selector := x.kube.Pods(x.namespace), fmt.Sprintf("%s=%s,%s in (%s)", instanceLabel, x.id, roleLabel, roles)
-	for end := time.Now().Add(x.endTimeout); ; {
+func (t *trial) deletePods(ctx context.Context, roles string) error {
+	pods, selector := t.kube.Pods(t.Namespace), fmt.Sprintf("%s=%s,%s in (%s)", instanceLabel, t.id, roleLabel, roles)
+	for end := time.Now().Add(t.StartTimeout); ; {
 		left, err := pods.List(ctx, metav1.ListOptions{LabelSelector: selector})
 		if err != nil || len(left.Items) == 0 {
 			return err
@@ -144,7 +123,7 @@ func (x *objects) deletePods(ctx context.Context, roles string) error {
 			}
 		}
 		if first := &left.Items[0]; err == nil && time.Now().After(end) {
-			err = fmt.Errorf("pod %s on node %s has not ended within %s", first.Name, first.Spec.NodeName, x.endTimeout)
+			err = fmt.Errorf("pod %s on node %s has not ended within %s", first.Name, first.Spec.NodeName, t.StartTimeout)
 		}
 		if err != nil || !clock.Sleep(ctx, pollInterval, nil) {
 			return cmp.Or(err, ctx.Err())
@@ -152,21 +131,21 @@ func (x *objects) deletePods(ctx context.Context, roles string) error {
 	}
 }
 
-func (x *objects) meta(name, role string) metav1.ObjectMeta {
+func (t *trial) meta(name, role string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
-		Namespace: x.namespace, Name: name, OwnerReferences: []metav1.OwnerReference{x.owner},
-		Labels: map[string]string{"app.kubernetes.io/name": "holdfast-try", instanceLabel: x.id, roleLabel: role},
+		Namespace: t.Namespace, Name: name, OwnerReferences: []metav1.OwnerReference{t.owner},
+		Labels: map[string]string{"app.kubernetes.io/name": "holdfast-try", instanceLabel: t.id, roleLabel: role},
 	}
 }
 
-// newPod returns a pod that runs a subcommand of `holdfast` on a node. Without a plan, it is in the default network.
+// newPod returns a pod that runs a subcommand of `holdfast` on a node. Only one with roleProbe is in the network.
 // It fits the Pod Security level restricted, and asks service meshes to leave it alone.
-func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *corev1.Pod {
+func (t *trial) newPod(node Node, role string, args ...string) *corev1.Pod {
 	limits := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1"), corev1.ResourceMemory: resource.MustParse("128Mi")}
-	pod := &corev1.Pod{ObjectMeta: x.meta(fmt.Sprint(x.id, "-", x.podCount), role), Spec: corev1.PodSpec{
+	pod := &corev1.Pod{ObjectMeta: t.meta(fmt.Sprint(t.id, "-", t.podCount), role), Spec: corev1.PodSpec{
 		NodeName: node.Name, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
-		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), ImagePullSecrets: x.pullSecretsOn(node),
+		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), ImagePullSecrets: t.pullSecretsOn(node),
 		SecurityContext: &corev1.PodSecurityContext{
 			RunAsNonRoot: new(true), RunAsUser: new(int64(nobody)), RunAsGroup: new(int64(nobody)),
 			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
@@ -183,12 +162,12 @@ func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *co
 			},
 		}},
 	}}
-	x.podCount++
+	t.podCount++
 	maps.Copy(pod.Labels, map[string]string{"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"})
 	pod.Annotations = map[string]string{"linkerd.io/inject": "disabled"}
-	if plan != nil {
-		if maps.Copy(pod.Annotations, plan.annotations); plan.device != "" {
-			limits[plan.device] = resource.MustParse("1")
+	if role == roleProbe {
+		if maps.Copy(pod.Annotations, t.annotations); t.device != "" {
+			limits[t.device] = resource.MustParse("1")
 		}
 	}
 	return pod
@@ -196,41 +175,41 @@ func (x *objects) newPod(node Node, role string, plan *Plan, args ...string) *co
 
 // pullSecretsOn returns the Secrets for the image of a node's agent. A kubelet gives an image that it has pulled with a
 // Secret only to pods that have one too. A pod without any gets those of its service account.
-func (x *objects) pullSecretsOn(node Node) (secrets []corev1.LocalObjectReference) {
-	for _, name := range x.pullSecrets {
+func (t *trial) pullSecretsOn(node Node) (secrets []corev1.LocalObjectReference) {
+	for _, name := range t.PullSecrets {
 		secrets = append(secrets, corev1.LocalObjectReference{Name: name})
 	}
-	if node.agent != nil && node.agent.Namespace == x.namespace {
+	if node.agent != nil && node.agent.Namespace == t.Namespace {
 		secrets = append(secrets, node.agent.Spec.ImagePullSecrets...)
 	}
 	return secrets
 }
 
 // newServerPod returns a pod that answers the others. It is ready once its own node has reached it.
-func (x *objects) newServerPod(node Node, role string, plan *Plan) *corev1.Pod {
-	pod := x.newPod(node, role, plan, "probe-server", "--token", x.id)
+func (t *trial) newServerPod(node Node, role string) *corev1.Pod {
+	pod := t.newPod(node, role, "probe-server", "--token", t.id)
 	pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(probe.Port)}}, PeriodSeconds: 1,
 	}
 	return pod
 }
 
-func (x *objects) createPod(ctx context.Context, pod *corev1.Pod) (*corev1.Pod, error) {
-	created, err := x.kube.Pods(x.namespace).Create(ctx, pod, metav1.CreateOptions{})
+func (t *trial) createPod(ctx context.Context, pod *corev1.Pod) (*corev1.Pod, error) {
+	created, err := t.kube.Pods(t.Namespace).Create(ctx, pod, metav1.CreateOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("create a pod for node %s: %w", pod.Spec.NodeName, err)
 	}
 	return created, nil
 }
 
-func (x *objects) podNamed(name string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: x.namespace, Name: name}}
+func (t *trial) podNamed(name string) *corev1.Pod {
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: t.Namespace, Name: name}}
 }
 
 // createService creates the Service of the backend, and returns its addresses.
-func (x *objects) createService(ctx context.Context) (addresses []netip.Addr, err error) {
-	service, err := x.kube.Services(x.namespace).Create(ctx, &corev1.Service{ObjectMeta: x.meta(x.id, roleBackend), Spec: corev1.ServiceSpec{
-		Selector: map[string]string{instanceLabel: x.id, roleLabel: roleBackend}, Ports: []corev1.ServicePort{{Port: probe.Port}},
+func (t *trial) createService(ctx context.Context) (addresses []netip.Addr, err error) {
+	service, err := t.kube.Services(t.Namespace).Create(ctx, &corev1.Service{ObjectMeta: t.meta(t.id, roleBackend), Spec: corev1.ServiceSpec{
+		Selector: map[string]string{instanceLabel: t.id, roleLabel: roleBackend}, Ports: []corev1.ServicePort{{Port: probe.Port}},
 		PublishNotReadyAddresses: true, IPFamilyPolicy: new(corev1.IPFamilyPolicyPreferDualStack),
 	}}, metav1.CreateOptions{})
 	if err != nil {
@@ -254,9 +233,9 @@ type obstacle struct {
 }
 
 // awaitPods waits until each pod is done, or will never be. For the pods that are not done, it returns why.
-func (x *objects) awaitPods(ctx context.Context, names []string, patience time.Duration, isDone func(*corev1.Pod) bool) (map[string]obstacle, error) {
+func (t *trial) awaitPods(ctx context.Context, names []string, patience time.Duration, isDone func(*corev1.Pod) bool) (map[string]obstacle, error) {
 	for end := time.Now().Add(patience); ; {
-		list, err := x.kube.Pods(x.namespace).List(ctx, metav1.ListOptions{LabelSelector: instanceLabel + "=" + x.id})
+		list, err := t.kube.Pods(t.Namespace).List(ctx, metav1.ListOptions{LabelSelector: instanceLabel + "=" + t.id})
 		if err != nil {
 			return nil, fmt.Errorf("list the trial's pods: %w", err)
 		}
@@ -264,14 +243,14 @@ func (x *objects) awaitPods(ctx context.Context, names []string, patience time.D
 		for _, name := range names {
 			why[name] = obstacle{text: "another program has deleted the pod"}
 		}
-		events := sync.OnceValue(func() map[types.UID][]*corev1.Event { return x.listWarnings(ctx) })
+		events := sync.OnceValue(func() map[types.UID][]*corev1.Event { return t.listWarnings(ctx) })
 		for i := range list.Items {
 			switch pod := &list.Items[i]; {
 			case why[pod.Name].text == "":
 			case isDone(pod):
 				delete(why, pod.Name)
 			default:
-				why[pod.Name] = x.explainWait(pod, patience, events)
+				why[pod.Name] = t.explainWait(pod, patience, events)
 				mayChange = mayChange || !why[pod.Name].isFinal
 			}
 		}
@@ -285,10 +264,10 @@ func (x *objects) awaitPods(ctx context.Context, names []string, patience time.D
 }
 
 // listWarnings returns the warnings about the namespace's pods. Without them, a refused pod is noticed only later.
-func (x *objects) listWarnings(ctx context.Context) map[types.UID][]*corev1.Event {
+func (t *trial) listWarnings(ctx context.Context) map[types.UID][]*corev1.Event {
 	byPod := map[types.UID][]*corev1.Event{}
-	_ = kube.ForEachListed(ctx, x.kube.Events(x.namespace).List, metav1.ListOptions{FieldSelector: "type=Warning,involvedObject.kind=Pod"}, func(e *corev1.Event) {
-		if strings.HasPrefix(e.InvolvedObject.Name, x.id) {
+	_ = kube.ForEachListed(ctx, t.kube.Events(t.Namespace).List, metav1.ListOptions{FieldSelector: "type=Warning,involvedObject.kind=Pod"}, func(e *corev1.Event) {
+		if strings.HasPrefix(e.InvolvedObject.Name, t.id) {
 			byPod[e.InvolvedObject.UID] = append(byPod[e.InvolvedObject.UID], e)
 		}
 	})
@@ -296,7 +275,7 @@ func (x *objects) listWarnings(ctx context.Context) map[types.UID][]*corev1.Even
 }
 
 // explainWait says why a pod is not done.
-func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) obstacle {
+func (t *trial) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) obstacle {
 	if ended := terminationOf(pod); ended != nil {
 		if strings.Contains(ended.Message, "No help topic") {
 			return obstacle{text: "the node's image of Holdfast is too old for a trial: upgrade the chart", isFinal: true}
@@ -311,7 +290,7 @@ func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events fu
 		case w == nil:
 		case w.Reason == "ErrImagePull" || w.Reason == "ImagePullBackOff":
 			return obstacle{isFinal: true, isUnrelated: true, text: fmt.Sprintf("the pod cannot pull the agent's image (%s). If the registry needs a login, "+
-				"name a Secret of namespace %s with --image-pull-secret, or run the trial in the agents' namespace with -n", cmp.Or(w.Message, w.Reason), x.namespace)}
+				"name a Secret of namespace %s with --image-pull-secret, or run the trial in the agents' namespace with -n", cmp.Or(w.Message, w.Reason), t.Namespace)}
 		case w.Message != "":
 			return obstacle{text: w.Reason + ": " + w.Message, isFinal: true}
 		}
@@ -321,7 +300,7 @@ func (x *objects) explainWait(pod *corev1.Pod, patience time.Duration, events fu
 		return obstacle{text: text}
 	}
 	warnings := events()[pod.UID]
-	if last, ok := x.explainer.Latest(warnings); ok && last.IsTransient {
+	if last, ok := t.explainer.Latest(warnings); ok && last.IsTransient {
 		return obstacle{text: text + ": " + last.String(), isUnrelated: true}
 	} else if ok {
 		return obstacle{text: last.String(), isFinal: true}

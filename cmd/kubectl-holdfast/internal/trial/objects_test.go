@@ -42,11 +42,11 @@ func TestPodsAndJobHaveTheAgentsImageWithTheSecretsThatTheirNamespaceHas(t *test
 	for want, o := range map[string]Options{
 		"[{mirror}]": {Namespace: "kube-system"}, "[{own}]": {Namespace: "shop", PullSecrets: []string{"own"}}, "[]": {Namespace: "shop"},
 	} {
-		trial := newTrial(r, &Plan{Options: o, Groups: [][]Node{{node}}})
+		trial := newTrial(r, &Plan{Options: o, Groups: [][]Node{{node}}}, nil)
 		if err := trial.createOwner(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for _, spec := range []corev1.PodSpec{job.Spec.Template.Spec, trial.newServerPod(node, roleProbe, nil).Spec} {
+		for _, spec := range []corev1.PodSpec{job.Spec.Template.Spec, trial.newServerPod(node, roleProbe).Spec} {
 			if got := fmt.Sprint(spec.ImagePullSecrets); got != want || spec.Containers[0].Image != image {
 				t.Errorf("in %s, image %s has the Secrets %s, want %s", o.Namespace, spec.Containers[0].Image, got, want)
 			}
@@ -67,7 +67,7 @@ func TestMissingImageAndBusyMultusAreNoFailureOfTheNetwork(t *testing.T) {
 		pod := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending, ContainerStatuses: []corev1.ContainerStatus{
 			{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: test.waiting}}},
 		}}}
-		why := newObjects(nil, "shop", time.Minute).explainWait(pod, time.Minute, func() map[types.UID][]*corev1.Event {
+		why := newTrial(&reader.Reader{}, &Plan{Options: Options{Namespace: "shop"}}, nil).explainWait(pod, time.Minute, func() map[types.UID][]*corev1.Event {
 			return map[types.UID][]*corev1.Event{"": {{Reason: refusal.KubeletReason, Message: test.event}}}
 		})
 		seen := &observation{node: Node{Name: "a"}}

@@ -249,7 +249,10 @@ func (p *Plan) chooseNodes(ctx context.Context, r *reader.Reader, all []corev1.N
 		switch {
 		case !isNamed || !p.Selector.Matches(labels.Set(node.Labels)):
 		case choice.Error != "":
-			p.Skipped[node.Name] = explainChoice(choice)
+			p.Skipped[node.Name] = choice.Error
+			if i := slices.IndexFunc(choice.Pools, func(pool why.CandidatePool) bool { return pool.Refused != "" }); i >= 0 {
+				p.Skipped[node.Name] = "pool " + choice.Pools[i].Name + " " + choice.Pools[i].Refused
+			}
 		case !cluster.IsKubeletReporting(&node):
 			p.Skipped[node.Name] = "the node is down"
 		case agent == nil:
@@ -267,15 +270,6 @@ func (p *Plan) chooseNodes(ctx context.Context, r *reader.Reader, all []corev1.N
 	left, err := p.countAddressesLeft(ctx, r, slices.Collect(maps.Keys(used)))
 	p.Groups = divide(nodes, left)
 	return err
-}
-
-func explainChoice(choice *why.InterfacePoolChoice) string {
-	for _, pool := range choice.Pools {
-		if pool.Refused != "" {
-			return "pool " + pool.Name + " " + pool.Refused
-		}
-	}
-	return choice.Error
 }
 
 // countAddressesLeft returns how many pods each group of nodes has addresses for, and lists the pools in the plan.

@@ -19,10 +19,14 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/rand"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/probe"
+	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -39,23 +43,25 @@ const (
 // trial is one run of a plan.
 type trial struct {
 	*Plan
-	*objects
-	reader *reader.Reader
+	reader    *reader.Reader
+	kube      *kube.Clients
+	explainer *refusal.Explainer
 	// step is told what begins next.
 	step func(text string)
+	// id is the name of the Job and of the Service, and begins those of the pods.
+	id       string
+	owner    metav1.OwnerReference
+	podCount int
 }
 
-func newTrial(r *reader.Reader, plan *Plan) *trial {
-	t := &trial{Plan: plan, objects: newObjects(r.Kube(), plan.Namespace, plan.StartTimeout), reader: r}
-	t.ownerNode, t.pullSecrets = plan.Groups[0][0], plan.PullSecrets
-	return t
+func newTrial(r *reader.Reader, plan *Plan, step func(text string)) *trial {
+	return &trial{Plan: plan, reader: r, kube: r.Kube(), explainer: refusal.NewExplainer(), step: step, id: "holdfast-try-" + rand.String(8)}
 }
 
 // Run carries a plan out. It removes what it has created before it returns, also if ctx ends. If that fails, the
 // result has both a report and an error.
 func Run(ctx context.Context, r *reader.Reader, plan *Plan, step func(text string)) (report *Report, err error) {
-	t := newTrial(r, plan)
-	t.step = step
+	t := newTrial(r, plan, step)
 	err = t.whileOwned(ctx, func(ctx context.Context) error {
 		defer step("Removing the pods")
 		seen, move, err := t.tryAllNodes(ctx)
@@ -72,7 +78,7 @@ func Run(ctx context.Context, r *reader.Reader, plan *Plan, step func(text strin
 
 // tryAllNodes tries one group of nodes after the other, and moves an address in the first group that allows it.
 func (t *trial) tryAllNodes(ctx context.Context) (all []*observation, move *Move, err error) {
-	backend, err := t.createPod(ctx, t.newServerPod(t.Groups[0][0], roleBackend, nil))
+	backend, err := t.createPod(ctx, t.newServerPod(t.Groups[0][0], roleBackend))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -150,7 +156,7 @@ func (o *observation) recordStart(why obstacle) {
 func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod, services []netip.Addr) ([]*observation, error) {
 	seen, names := make([]*observation, len(nodes)), []string{backend.Name}
 	for i, node := range nodes {
-		pod, err := t.createPod(ctx, t.newServerPod(node, roleProbe, t.Plan))
+		pod, err := t.createPod(ctx, t.newServerPod(node, roleProbe))
 		if err != nil {
 			return nil, err
 		}
