@@ -10,7 +10,6 @@ import (
 	"strings"
 )
 
-// shownNICs limits the NICs that a message names.
 const shownNICs = 12
 
 // Link is a network interface.

@@ -59,7 +59,6 @@ func resourceOf(word string) (resource schema.GroupVersionResource, isNamespaced
 	return resource, false
 }
 
-// completeFlag sets the completion of a flag that exists.
 func completeFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
 	if err := cmd.RegisterFlagCompletionFunc(name, complete); err != nil {
 		panic(err) // The caller has a bug.
@@ -70,7 +69,6 @@ func fixedWords(words ...string) cobra.CompletionFunc {
 	return cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
 }
 
-// onlyFirst limits a completion to a command's first argument.
 func onlyFirst(complete cobra.CompletionFunc) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {

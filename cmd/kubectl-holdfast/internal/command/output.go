@@ -81,7 +81,6 @@ func (s *cliSession) parseOutputFormat() (err error) {
 	return err
 }
 
-// printsTable reports whether the output format is a table.
 func (s *cliSession) printsTable() bool { return s.output == "" || s.output == "wide" }
 
 // countShown limits the rows of a long table, unless the format is wide.
@@ -105,7 +104,6 @@ func (s *cliSession) withProgress(work func(step func(text string))) {
 	}
 }
 
-// printInOutputFormat writes a command's output in the format that the flag -o selects.
 func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	if s.printsTable() {
 		return s.printTable(a)
@@ -200,7 +198,6 @@ func replaceControlCharsInJSON(v any) any {
 	return v
 }
 
-// printLabelled prints messages to the standard error, each after the label.
 func (s *cliSession) printLabelled(label string, messages []string) {
 	for _, text := range messages {
 		s.errOut.Labelled(terminal.Span{Text: label + ": ", Tone: terminal.Warning}, text)
@@ -212,7 +209,6 @@ func (s *cliSession) printNotes(notes []string) {
 	s.printLabelled("note", firstMessages(notes, maxNotesShown, "and %d more parts are missing"))
 }
 
-// printLines prints the first messages, each after the label.
 func (s *cliSession) printLines(label string, messages []string) {
 	s.printLabelled(label, firstMessages(messages, maxMessagesShown, "and %d more"))
 }
@@ -236,7 +232,6 @@ func firstMessages(messages []string, shown int, format string) []string {
 	return messages
 }
 
-// customColumn is a column of `-o custom-columns`.
 type customColumn struct {
 	header string
 	path   *jsonpath.JSONPath
@@ -275,7 +270,6 @@ func parseCustomColumns(format string) (columns []customColumn, err error) {
 	return columns, nil
 }
 
-// printCustomColumns prints a table that has a row for each item of an output.
 func (s *cliSession) printCustomColumns(items []any) error {
 	table := commandOutput{rows: make([][]string, len(items))}
 	for _, c := range s.customColumns {

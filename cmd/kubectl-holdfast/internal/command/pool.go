@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,9 +73,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 // poolUsageOutput has a row for each state of a pool's addresses.
 func poolUsageOutput(r inventory.PoolUsage) commandOutput {
 	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE", tone: toneOfState}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
-	for _, addr := range r.Free {
-		a.names = append(a.names, addr.String())
-	}
+	a.names = formatAddresses(r.Free)
 	for _, u := range r.Uses {
 		addrs := ""
 		if u.State == inventory.Free {
@@ -162,29 +161,19 @@ const mapRowBits, mostMapRows, mapGroup = 5, 16, 8
 
 // signOf returns how a map shows a state. The signs differ without their colours.
 func signOf(state inventory.AddressState) terminal.Span {
-	switch state {
-	case inventory.AssignedToPod:
-		return terminal.Span{Text: "█", Tone: terminal.Used}
-	case inventory.AwaitingPodStart:
-		return terminal.Span{Text: "s", Tone: terminal.Used}
-	case inventory.KeptForOwnersNextPod:
-		return terminal.Span{Text: "▒", Tone: terminal.Other}
-	case inventory.HeldByNode:
-		return terminal.Span{Text: "o", Tone: terminal.Spare}
-	case inventory.CoolingDown:
-		return terminal.Span{Text: "~", Tone: terminal.Spare}
-	case inventory.Free:
-		return terminal.Span{Text: "·", Tone: terminal.Good}
-	case inventory.UsedByExternalHost:
-		return terminal.Span{Text: "!", Tone: terminal.Bad}
-	case inventory.UsedByNodeInterface:
-		return terminal.Span{Text: "n", Tone: terminal.Warning}
-	case inventory.Reserved:
-		return terminal.Span{Text: "r", Tone: terminal.Warning}
-	case inventory.StateUnknown:
-		return terminal.Span{Text: "?", Tone: terminal.Warning}
+	signs := map[inventory.AddressState]terminal.Span{
+		inventory.AssignedToPod:        {Text: "█", Tone: terminal.Used},
+		inventory.AwaitingPodStart:     {Text: "s", Tone: terminal.Used},
+		inventory.KeptForOwnersNextPod: {Text: "▒", Tone: terminal.Other},
+		inventory.HeldByNode:           {Text: "o", Tone: terminal.Spare},
+		inventory.CoolingDown:          {Text: "~", Tone: terminal.Spare},
+		inventory.Free:                 {Text: "·", Tone: terminal.Good},
+		inventory.UsedByExternalHost:   {Text: "!", Tone: terminal.Bad},
+		inventory.UsedByNodeInterface:  {Text: "n", Tone: terminal.Warning},
+		inventory.Reserved:             {Text: "r", Tone: terminal.Warning},
+		inventory.StateUnknown:         {Text: "?", Tone: terminal.Warning},
 	}
-	return terminal.Span{Text: " "}
+	return cmp.Or(signs[state], terminal.Span{Text: " "})
 }
 
 func toneOfState(word string) terminal.Tone {
@@ -273,9 +262,9 @@ func (s *cliSession) printUsage(usage inventory.PoolUsage, waiting int64) {
 		case state == inventory.HeldByNode:
 			text += " for their next pods by " + strings.Join(holders, ", ")
 		case state == inventory.Free && count > int64(len(usage.Free)):
-			text += ", first " + joinAddresses(usage.Free)
+			text += ", first " + strings.Join(formatAddresses(usage.Free), ", ")
 		case state == inventory.Free && count > 0:
-			text += ": " + joinAddresses(usage.Free)
+			text += ": " + strings.Join(formatAddresses(usage.Free), ", ")
 		}
 		sign := signOf(state)
 		s.out.Labelled(terminal.Span{Text: sign.Text + " ", Tone: sign.Tone}, text)
@@ -285,10 +274,9 @@ func (s *cliSession) printUsage(usage inventory.PoolUsage, waiting int64) {
 	}
 }
 
-func joinAddresses(addrs []netip.Addr) string {
-	var texts []string
+func formatAddresses(addrs []netip.Addr) (texts []string) {
 	for _, addr := range addrs {
 		texts = append(texts, addr.String())
 	}
-	return strings.Join(texts, ", ")
+	return texts
 }

@@ -177,7 +177,6 @@ func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	}
 }
 
-// restConfig returns the connection to the cluster that the flags select.
 func (s *cliSession) restConfig() (*rest.Config, error) {
 	config, err := s.flags.ToRESTConfig()
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -279,7 +280,6 @@ func formatAge(a inventory.AddressDescription, now time.Time) string {
 	return duration.HumanDuration(now.Sub(a.Since))
 }
 
-// maxHoldersInTable is how many holders of an address the default output lists.
 const maxHoldersInTable = 10
 
 // findRecordsAndHistory reads the records of an address, and meanwhile asks the agents for its history. An
@@ -289,16 +289,13 @@ func findRecordsAndHistory(ctx context.Context, r *reader.Reader, addr netip.Add
 	defer cancel()
 	var history *inventory.AddressHistory
 	var warnings []string
-	fetched := make(chan struct{})
-	go func() {
-		defer close(fetched)
-		history, warnings = r.FetchAddressHistory(ctx, addr)
-	}()
+	var fetching sync.WaitGroup
+	fetching.Go(func() { history, warnings = r.FetchAddressHistory(ctx, addr) })
 	records, err := r.RecordsOfAddress(ctx, addr, namespace)
 	if err != nil {
 		cancel()
 	}
-	<-fetched
+	fetching.Wait()
 	if history == nil || len(history.Holders) == 0 {
 		records, err = requireKnownAddress(records, err)
 	}

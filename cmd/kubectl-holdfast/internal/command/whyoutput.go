@@ -37,7 +37,6 @@ func newExplanation(found *reader.Explanation, warnings []string) *explanation {
 	return e
 }
 
-// printRefusal prints the quoted event with its age.
 func (e *explanation) printRefusal(out *terminal.Screen) {
 	if last := &e.Refused; !last.TimedOutAt.IsZero() {
 		out.Wrap("", 2, fmt.Sprintf("%s got no network at an earlier attempt: %s", last.Pod, last.Text))
@@ -114,7 +113,6 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	return nil
 }
 
-// printIndentedLines wraps lines, and keeps their indentation.
 func printIndentedLines(out *terminal.Screen, lines []string) {
 	for _, line := range lines {
 		indent := len(line) - len(strings.TrimLeft(line, " "))
@@ -271,7 +269,6 @@ func describeUsablePool(p *why.CandidatePool, exhausted bool) string {
 	return "can be used"
 }
 
-// describeAutomaticPool says where an automatic pool comes from.
 func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) string {
 	text := fmt.Sprintf("%s has %s from SpiderSubnet %s", p.Application, subnetview.FormatRanges(p.Ranges), p.Subnet)
 	if p.Shortage != "" && !strings.Contains(faultOf(i), p.Shortage) {

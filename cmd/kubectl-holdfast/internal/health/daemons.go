@@ -211,7 +211,6 @@ func explainLack(node *corev1.Node, pod *corev1.Pod, set *appsv1.DaemonSet) stri
 	return fmt.Sprintf("it has no pod: kubectl -n %s describe daemonset %s says why", set.Namespace, set.Name)
 }
 
-// explainPod says why a pod is not ready.
 func explainPod(pod *corev1.Pod) string {
 	quote := func(texts ...string) string {
 		return bounded.Shorten(strings.Join(strings.Fields(strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), ": ")), " "), quotedBytes)

@@ -114,7 +114,6 @@ func (r *Records) DescribeAddresses(addrs ...netip.Addr) []AddressDescription {
 	return answers
 }
 
-// indexedRecords holds a cluster's address records, with indexes for lookups.
 type indexedRecords struct {
 	*Records
 	entries map[nodeAndAddress]*view.JournalEntry

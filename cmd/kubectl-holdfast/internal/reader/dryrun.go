@@ -114,7 +114,6 @@ func sendDryRun(ctx context.Context, o *manifest.Object, request *rest.Request) 
 	return sendRequest(ctx, request.Param("dryRun", metav1.DryRunAll).Param("fieldValidation", metav1.FieldValidationStrict))
 }
 
-// warningsOf is a [rest.WarningHandler] that records warnings in an object.
 type warningsOf struct{ *manifest.Object }
 
 // HandleWarningHeader records a warning without the name of the policy that has caused it.

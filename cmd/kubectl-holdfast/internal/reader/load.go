@@ -22,7 +22,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxConcurrentRequests limits the API requests that run in parallel.
 const maxConcurrentRequests = 32
 
 // AddressRecords holds the records that were read about one address, or about the addresses of a pod, a pool or a
@@ -189,7 +188,6 @@ func (l *addressRecordsLoader) storeEndpoints(list []*v2beta1.SpiderEndpoint, er
 	return l.store("SpiderEndpoints", err, func() { l.found.AddEndpoints(list) })
 }
 
-// loadPods reads the pods of a namespace that match a field selector.
 func (l *addressRecordsLoader) loadPods(ctx context.Context, namespace, fields string) error {
 	pods, err := l.pods(ctx, namespace, fields, "")
 	return l.store("pods", err, func() { l.found.AddPods(pods) })

@@ -120,7 +120,6 @@ func isForbidden(err error) bool {
 	return ok
 }
 
-// ignoreMissingKind returns nil if the error says that the cluster lacks a CRD.
 func ignoreMissingKind(err error) error {
 	if errors.Is(err, ErrNotInstalled) {
 		return nil

@@ -91,7 +91,6 @@ func (l *addressRecordsLoader) loadConflicts(ctx context.Context) error {
 	return err
 }
 
-// loadOwnersIn reads all SpiderEndpoints, pods and StatefulSets of a namespace.
 func (l *addressRecordsLoader) loadOwnersIn(ctx context.Context, namespace string) error {
 	return runParallel(
 		func() error { return l.loadEndpoints(ctx, namespace, "") },

@@ -138,7 +138,6 @@ func (l *addressRecordsLoader) pinRequestedAddress(c *why.PoolChoiceInputs, want
 	return pools[0], nil
 }
 
-// namespaceAddresses holds the pods of a namespace and their addresses.
 type namespaceAddresses struct {
 	pods []*corev1.Pod
 	// byPodName also has the addresses that are kept for the names of absent pods.

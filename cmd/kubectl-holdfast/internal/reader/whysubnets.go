@@ -25,7 +25,6 @@ import (
 // unknownUID stands for the UID of a workload that does not exist yet. It becomes the end of a pool's name.
 const unknownUID = "xxxxx"
 
-// namespacesNamingSubnets returns the namespaces of the pods that name a subnet.
 func namespacesNamingSubnets(pods []*corev1.Pod) (namespaces []string) {
 	for _, pod := range pods {
 		if application.SubnetAnnotationKey(pod.Annotations) != "" && !slices.Contains(namespaces, pod.Namespace) {

@@ -69,7 +69,6 @@ type diagnosis struct {
 	Do  string `json:"toDo,omitempty"`
 }
 
-// verdicts builds a Report.
 type verdicts struct {
 	Report
 	plan *Plan

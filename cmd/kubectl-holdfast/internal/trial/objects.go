@@ -274,7 +274,6 @@ func (t *trial) listWarnings(ctx context.Context) map[types.UID][]*corev1.Event 
 	return byPod
 }
 
-// explainWait says why a pod is not done.
 func (t *trial) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) obstacle {
 	if ended := terminationOf(pod); ended != nil {
 		if strings.Contains(ended.Message, "No help topic") {

@@ -193,7 +193,6 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 	}
 }
 
-// rowsByStaticAddress returns, for each static address, the interfaces that ask for it.
 func (p *Plan) rowsByStaticAddress() map[netip.Addr][]*plannedInterface {
 	rows := map[netip.Addr][]*plannedInterface{}
 	for _, row := range p.rows {
