@@ -25,9 +25,9 @@ func (r *Reader) explainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 	if !affinity.AwaitsFirstStart(pod) || len(c.Nodes) == 0 {
 		return nil, nil
 	}
-	settings, _ := r.settings(ctx)                                // The notes say if they cannot be read.
-	if pod.Spec.NodeName != "" && !settings.addsAffinityTo(pod) { // Its successor could go to any node too.
-		return nil, nil
+	settings, _ := r.settings(ctx) // The notes say if they cannot be read.
+	if pod.Spec.NodeName != "" && !settings.addsAffinityTo(pod) {
+		return nil, nil // Its successor could go to any node too.
 	}
 	in := r.newAffinityInputs(ctx, c, pod)
 	if id := c.Keeping.IdentityOf(pod); id.Sticky {

@@ -162,10 +162,11 @@ func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*Add
 	if len(pods) == 0 {
 		return nil, fmt.Errorf("there is no %s, and its name keeps no address", what)
 	}
-	if namespace = pods[0].Namespace; pods[0].Spec.HostNetwork {
-		return nil, fmt.Errorf("pod %s/%s uses the addresses of its node (hostNetwork)", namespace, pods[0].Name)
+	pod := pods[0]
+	if pod.Spec.HostNetwork {
+		return nil, fmt.Errorf("pod %s/%s uses the addresses of its node (hostNetwork)", pod.Namespace, pod.Name)
 	}
-	return nil, fmt.Errorf("pod %[1]s/%[2]s has no address of a SpiderIPPool: kubectl holdfast why %[2]s -n %[1]s says what it would get", namespace, pods[0].Name)
+	return nil, fmt.Errorf("pod %[1]s/%[2]s has no address of a SpiderIPPool: kubectl holdfast why %[2]s -n %[1]s says what it would get", pod.Namespace, pod.Name)
 }
 
 // RecordsOfWorkload returns the records of the addresses that the pods of a workload have, or that are kept for them.
