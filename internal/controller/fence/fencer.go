@@ -139,15 +139,14 @@ func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Ti
 	for _, b := range read {
 		had := b.LeasedTo(lessee.UID).Len()
 		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods)
-		if err == nil {
-			done.Addresses += had - left
-		}
-		switch {
-		case err != nil:
+		if err != nil {
 			errs = append(errs, err)
-		case left > 0:
+			continue
+		}
+		done.Addresses += had - left
+		if left > 0 {
 			done.Waiting = append(done.Waiting, b.Name())
-		default:
+		} else {
 			done.Ended = append(done.Ended, b.Name())
 		}
 	}

@@ -52,7 +52,7 @@ func (r *reconciler) noteAssignmentsOfLostNode(ctx context.Context, lessee lease
 	r.lost.mu.Lock()
 	defer r.lost.mu.Unlock()
 	records, endpointKeys := map[netip.Addr]assignment.Record{}, []string{}
-	for _, b := range r.blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID) {
+	for _, b := range r.Blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID) {
 		for offset := range b.Block.LeasedTo(lessee.UID).Offsets() {
 			addr := b.Block.Addr(offset)
 			records[addr] = assignment.Record{Address: addr, Node: lessee.Name}
@@ -85,7 +85,7 @@ func (r *reconciler) addPodToRecords(records map[netip.Addr]assignment.Record, p
 		addrs = append(addrs, lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 	}
 	for _, key := range append(machineKeys, pod.Namespace+"/"+pod.Name) {
-		if e, ok := r.endpoints.Get(key); ok && e.Record.PodUID == string(pod.UID) {
+		if e, ok := r.Endpoints.Get(key); ok && e.Record.PodUID == string(pod.UID) {
 			addrs = append(addrs, e.Record.Addresses...)
 		}
 	}
@@ -112,9 +112,9 @@ func (r *reconciler) logReleasesOfLostNodes(was, is *lease.Block) {
 			isMisleading := record.PodUID == "" && is.Leased().Has(offset)
 			if ok && !isMisleading {
 				if record.Pool == "" {
-					record.Pool = r.poolOf(record.Address)
+					record.Pool = r.PoolOf(record.Address)
 				}
-				record.Log(r.log, time.Now(), assignment.Released, assignment.NodeLost)
+				record.Log(r.Log, time.Now(), assignment.Released, assignment.NodeLost)
 			}
 			delete(records, was.Addr(offset))
 		}

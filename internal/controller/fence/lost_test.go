@@ -3,29 +3,27 @@ package fence
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
-	"net/netip"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/crds"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
-	w, kinds := newWard(t), new(crds.Clients)
+	w := newWard(t)
 	var log bytes.Buffer
 	requests := 0
 	r := &reconciler{
-		blocks: reconcile.NewBlockCache(kinds.IPBlocks(), 0), endpoints: reconcile.NewCache(kinds.IPBlocks(), &holder.Endpoint{}, nil),
-		poolOf: func(netip.Addr) string { return "lan" },
-		queue:  reconcile.NewQueue[lease.Node](t.Context(), "test"), log: slog.New(slog.NewTextHandler(&log, nil)),
+		Term:  reconcile.Term{Caches: emptyCaches(t), Log: slog.New(slog.NewTextHandler(&log, nil))},
+		queue: reconcile.NewQueue[lease.Node](t.Context(), "test"),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now, Pods: func(context.Context, string) ([]corev1.Pod, error) {
 			requests++
 			return []corev1.Pod{{
@@ -37,7 +35,10 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	defer r.queue.ShutDown()
 	before, err := w.cluster.Block(t.Context(), w.block)
 	if err == nil {
-		err = r.blocks.GetStore().Add(&ipblock.Object{ObjectMeta: metav1.ObjectMeta{Name: w.block}, Block: before})
+		pool := &v2beta1.SpiderIPPool{
+			ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.168.1-10.6.168.254"}},
+		}
+		err = errors.Join(r.Pools.GetStore().Add(pool), r.Blocks.GetStore().Add(&ipblock.Object{ObjectMeta: metav1.ObjectMeta{Name: w.block}, Block: before}))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// errPodAddressesUnknown is returned if a pod with unknown addresses is still bound to a node that is gone.
 var errPodAddressesUnknown = errors.New("a pod is still bound to the node that is gone and its addresses are not known: " +
 	"delete the pod if the node will not come back")
 
@@ -86,8 +85,10 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if err != nil {
 		return err
 	}
-	if len(pod.Spec.ResourceClaims) > 0 {
-		b.addDRANETAddresses(&e)
+	for _, a := range e.Addresses { // DRANET reuses the addresses of its NICs for the pod's next sandbox without asking again.
+		if len(pod.Spec.ResourceClaims) > 0 && dra.IsInterface(a.Interface) {
+			b.used[a.Addr] = lease.Identity{}
+		}
 	}
 	if b.hasNoSandbox(pod) {
 		b.requestPins(pod, &e)
@@ -95,7 +96,9 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	}
 	interfaces, others := b.addEndpointAndStatusAddresses(pod, &e)
 	mayHaveSandbox := cluster.HadSandbox(pod) || !b.outOfService
-	if !allInterfacesKnown(pod, interfaces) && mayHaveSandbox {
+	requested, err := selection.Interfaces(pod)
+	allAreKnown := err == nil && interfaces >= len(requested) && !cluster.ReportsTooManyAddresses(pod)
+	if !allAreKnown && mayHaveSandbox {
 		others, b.unknownErr = b.leased, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, errPodAddressesUnknown)
 	}
 	for _, addr := range others {
@@ -138,16 +141,6 @@ func (b *goneNodePodAddresses) requestPins(pod *corev1.Pod, e *lease.Endpoint) {
 func hasOnlyFinalizersLeft(pod *corev1.Pod) bool {
 	grace := pod.DeletionGracePeriodSeconds
 	return pod.DeletionTimestamp != nil && grace != nil && *grace == 0 && len(pod.Finalizers) > 0
-}
-
-// addDRANETAddresses adds the addresses of the NICs that DRANET has given to a pod. DRANET reuses these
-// addresses for the pod's next sandbox without asking Holdfast again.
-func (b *goneNodePodAddresses) addDRANETAddresses(e *lease.Endpoint) {
-	for _, a := range e.Addresses {
-		if dra.IsInterface(a.Interface) {
-			b.used[a.Addr] = lease.Identity{}
-		}
-	}
 }
 
 // endpointOf returns the SpiderEndpoint that an agent has written for this very pod, or the zero value. It has the
@@ -224,13 +217,6 @@ func (b *goneNodePodAddresses) addEndpointAndStatusAddresses(pod *corev1.Pod, e 
 		}
 	}
 	return max(len(names), len(cluster.NetworkStatus(pod))), unverified
-}
-
-// allInterfacesKnown reports whether knownCount, the number of interfaces whose addresses were found, covers all
-// interfaces that the pod requests.
-func allInterfacesKnown(pod *corev1.Pod, knownCount int) bool {
-	interfaces, err := selection.Interfaces(pod)
-	return err == nil && knownCount >= len(interfaces) && !cluster.ReportsTooManyAddresses(pod)
 }
 
 // bindTime returns when the pod was bound to its node. The API server records that time when it binds the
