@@ -82,10 +82,7 @@ func (c *Collector) RemoveUnneededPins(ctx context.Context, name string, suspect
 		return BlockCleanupResult{Deleted: true}, nil
 	}
 	pins := slices.DeleteFunc(slices.Clone(b.Pins), func(p lease.Pin) bool {
-		if !p.Holder().OutlivesPod() {
-			return true
-		}
-		return !p.Releasing && suspect != nil && !suspect(p)
+		return !p.Holder().OutlivesPod() || (!p.Releasing && suspect != nil && !suspect(p))
 	})
 	if len(pins) == 0 {
 		return BlockCleanupResult{}, nil
@@ -143,13 +140,16 @@ func pinsMarkedReleasing(b *lease.Block, pins []lease.Pin) []lease.Pin {
 // later.
 func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]keep.Verdict) (BlockCleanupResult, error) {
 	var done BlockCleanupResult
-	changed := false
 	for _, p := range pins {
 		if verdicts[p] == keep.UntilPodEnds {
 			done.Waiting = append(done.Waiting, p)
 		}
 	}
-	for _, p := range pinsMarkedReleasing(b, pins) {
+	marked := pinsMarkedReleasing(b, pins)
+	if len(marked) == 0 {
+		return done, nil
+	}
+	for _, p := range marked {
 		step := b.Unmark
 		if verdicts[p] == keep.Released {
 			step = b.Unpin
@@ -158,10 +158,6 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 		if err := step(p.Addr, p.Identity); err != nil {
 			return BlockCleanupResult{}, err
 		}
-		changed = true
-	}
-	if !changed {
-		return done, nil
 	}
 	if err := c.pinToHeirs(ctx, b, done.Removed); err != nil {
 		return BlockCleanupResult{}, err
@@ -175,18 +171,18 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 // decidePinRemovals decides by quorum reads whether to keep or remove each of the given pins of b. A pin is
 // kept if its pod or virtual machine cannot be looked up, because the address may be in use.
 func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]keep.Verdict, error) {
-	found := c.lookUpPinOwners(ctx, pins)
 	verdicts := make(map[lease.Pin]keep.Verdict, len(pins))
-	var errs []error
-	for _, l := range found {
-		errs = append(errs, l.err)
-	}
 	for _, p := range pins {
 		verdicts[p] = keep.Wanted
-		i := slices.IndexFunc(found, func(l *pinOwnerLookup) bool { return l.owner == ownerOf(p) })
-		if found[i].err == nil {
-			lessee, _ := b.LesseeOf(p.Addr)
-			verdicts[p] = keep.Decide(p, lessee.Name, found[i].Facts)
+	}
+	var errs []error
+	for _, l := range c.lookUpPinOwners(ctx, pins) {
+		errs = append(errs, l.err)
+		for _, p := range pins {
+			if ownerOf(p) == l.owner && l.err == nil {
+				lessee, _ := b.LesseeOf(p.Addr)
+				verdicts[p] = keep.Decide(p, lessee.Name, l.Facts)
+			}
 		}
 	}
 	return verdicts, errors.Join(errs...)

@@ -19,11 +19,8 @@ type Pod struct{ Namespace, Name string }
 // enqueueEndpoint queues a SpiderEndpoint that outlives its pod and may need a clean-up. That is so if the
 // endpoint lists no address, or lists an address that the cached blocks do not pin.
 func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
-	unpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
-	if !e.Record.Sticky {
-		return
-	}
-	if len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, unpinned) {
+	isUnpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
+	if e.Record.Sticky && (len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, isUnpinned)) {
 		r.queue.AddAfter(checkEndpoint{e.Namespace, e.Name}, unneededAddressCheckDelay)
 	}
 }
@@ -39,13 +36,12 @@ func (r *reconciler) enqueueEndpointsOfRemovedPins(was, is *lease.Block) {
 	}
 }
 
-// hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
+// hasPins is [Collector.HasPins].
 func (r *reconciler) hasPins(namespace, name string) bool {
 	return len(r.Blocks.By(reconcile.IndexBlocksByPod, namespace+"/"+name)) > 0
 }
 
-// isPinned reports whether the cached IPBlock pins the address in evidence to the pod name or virtual machine
-// that evidence names.
+// isPinned reports whether the cached IPBlock pins the address in evidence to the holder that evidence names.
 func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
 	b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(evidence.Addr)))
 	if !ok || b.Err != nil {
@@ -76,7 +72,7 @@ func (p checkEndpoint) do(ctx context.Context, r *reconciler) (again bool, err e
 // that assigns an address meanwhile writes the endpoint after the pin, so the write here fails. The pools are
 // read before the blocks too, because a survey writes its pins first and marks the pool as surveyed last.
 func (c *Collector) CleanUpEndpoints(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	pinned := c.newEndpointPinChecker()
+	blocks := map[string]lease.Block{}
 	endpoints := map[Pod]*lease.Endpoint{}
 	errs := map[Pod]error{}
 	surveyed, ofPool := map[Pod]bool{}, map[string]bool{}
@@ -95,7 +91,7 @@ func (c *Collector) CleanUpEndpoints(ctx context.Context, pods []Pod) (waiting, 
 	for _, p := range pods {
 		if e, ok := endpoints[p]; ok {
 			var waits bool
-			if waits, errs[p] = c.dropUnpinnedAddresses(ctx, e, surveyed[p], pinned); waits {
+			if waits, errs[p] = c.dropUnpinnedAddresses(ctx, e, surveyed[p], blocks); waits {
 				waiting = append(waiting, p)
 			}
 		}
@@ -114,10 +110,9 @@ func (c *Collector) CleanUpEndpoint(ctx context.Context, namespace, pod string) 
 	return len(waiting) > 0, err
 }
 
-// dropUnpinnedAddresses removes the unpinned addresses from an endpoint, and deletes the endpoint if no
-// address is left. waits is set if that is not safe yet, and the caller has to retry.
-func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *endpointPinChecker) (waits bool, err error) {
-	left, err := pinned.pinnedAddresses(ctx, e)
+// dropUnpinnedAddresses is [Collector.CleanUpEndpoint] for an endpoint that has been read.
+func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint, surveyed bool, blocks map[string]lease.Block) (waits bool, err error) {
+	left, err := c.pinnedAddresses(ctx, e, blocks)
 	allPinned := len(left) == len(e.Addresses) && len(left) > 0
 	if err != nil || allPinned {
 		return false, err
@@ -147,8 +142,7 @@ func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint
 	return false, nil
 }
 
-// allPoolsSurveyed reports whether every pool that a SpiderEndpoint names has been surveyed, that is,
-// searched for addresses already in use. surveyedByPool caches the answer for each pool between calls.
+// allPoolsSurveyed asks [Collector.Surveyed] about each pool of an endpoint. surveyedByPool caches the answers.
 func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, surveyedByPool map[string]bool) (bool, error) {
 	if c.Surveyed == nil {
 		return true, nil
@@ -206,31 +200,18 @@ func (c *Collector) objectHasPodOf(ctx context.Context, e *lease.Endpoint) (bool
 	return slices.Contains(m.Pods, e.PodUID), err
 }
 
-// endpointPinChecker finds out which addresses of endpoints are pinned. It caches the blocks. The caller
-// must read all endpoints first, because a block that is older than an endpoint may lack its pins.
-type endpointPinChecker struct {
-	cluster lease.Cluster
-	blocks  map[string]lease.Block
-}
-
-func (c *Collector) newEndpointPinChecker() *endpointPinChecker {
-	return &endpointPinChecker{cluster: c.Cluster, blocks: map[string]lease.Block{}}
-}
-
 // pinnedAddresses returns the addresses of a SpiderEndpoint that are pinned to the endpoint's own pod name or
-// virtual machine.
-func (n *endpointPinChecker) pinnedAddresses(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
-	var pinned []lease.EndpointAddress
+// virtual machine. blocks caches the blocks between calls. The caller must read all endpoints first, because a block
+// that is older than an endpoint may lack its pins.
+func (c *Collector) pinnedAddresses(ctx context.Context, e *lease.Endpoint, blocks map[string]lease.Block) (pinned []lease.EndpointAddress, err error) {
 	for _, a := range e.Addresses {
 		name := lease.Name(lease.BlockOf(a.Addr))
-		b, ok := n.blocks[name]
+		b, ok := blocks[name]
 		if !ok {
-			var err error
-			b, err = n.cluster.Block(ctx, name)
-			if err != nil && !errors.Is(err, lease.ErrNotFound) {
+			if b, err = c.Cluster.Block(ctx, name); cluster.IgnoreNotFound(err) != nil {
 				return nil, fmt.Errorf("read block %s: %w", name, err)
 			}
-			n.blocks[name] = b // A missing block is cached as a block without pins.
+			blocks[name] = b // A missing block is cached as a block without pins.
 		}
 		if p, ok := b.PinAt(a.Addr); ok && p.Identity.Same(identity.OfEndpoint(e, a.Interface)) {
 			pinned = append(pinned, a)

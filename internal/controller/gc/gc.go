@@ -11,10 +11,7 @@
 // The lessee's agent then sees the block without the pin, lets the address cool down, and assigns it again or yields
 // it (package lease).
 //
-// The informer caches only select what to check. The decision to release an address depends on quorum reads
-// alone: an error, an empty list or a cache does not prove that the address is unused.
-//
-// Each other file has one further case:
+// The informer caches only select what to check, and quorum reads decide. Each other file has one further case:
 //
 //	set.go        a StatefulSet is deleted
 //	retention.go  a StatefulSet asks to retain its addresses
@@ -86,10 +83,7 @@ type Config struct {
 // Duty removes unneeded pins, SpiderEndpoints and IPBlocks.
 func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	c, owners := t.Cluster, conf.Identities
-	r := &reconciler{
-		Term: t, identityRules: owners, queue: reconcile.NewQueue[task](ctx, "gc"),
-		policies: policyMemory{policies: map[string]rememberedPolicy{}},
-	}
+	r := &reconciler{Term: t, identityRules: owners, queue: reconcile.NewQueue[task](ctx, "gc")}
 	r.collector = Collector{
 		Cluster:     c,
 		StatefulSet: r.fetchStatefulSet,
@@ -130,8 +124,7 @@ func (r *reconciler) statefulSetChanged(was, is *reconcile.StatefulSet) {
 	r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, after)
 }
 
-// enqueueBlocksOfObject calls enqueueBlock for each block that the index lists under the object's
-// namespace/name.
+// enqueueBlocksOfObject looks at each block that the index lists under the object's namespace/name.
 func (r *reconciler) enqueueBlocksOfObject(index string, object metav1.Object, after time.Duration) {
 	for _, b := range r.Blocks.By(index, object.GetNamespace()+"/"+object.GetName()) {
 		r.enqueueBlock(b, after)
@@ -234,7 +227,11 @@ func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
 
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	r.enqueueBlock(is, 0)
-	r.enqueueRetentionUpdatesForBlock(is)
+	for _, p := range is.Block.Pins { // A pin may reach the cache later than its endpoint.
+		if e, ok := r.Endpoints.Get(p.Holder().Key()); ok && p.Holder().Kind == lease.HolderPodName {
+			r.enqueueIfRetentionOutdated(e)
+		}
+	}
 	if was != nil && was.UID == is.UID {
 		r.enqueueEndpointsOfRemovedPins(&was.Block, &is.Block)
 	}

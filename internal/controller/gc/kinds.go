@@ -37,15 +37,15 @@ type Owner struct {
 	Wanted bool
 }
 
-// errUnknownOwnerKind is returned for a pin whose kind of owner this version of Holdfast cannot look up.
 var errUnknownOwnerKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
 
 func (c *Collector) kindOf(h lease.Holder) (OwnerKind, bool) {
-	i := slices.IndexFunc(c.Kinds, func(k OwnerKind) bool { return k.Name == h.ObjectKind })
-	if i < 0 {
-		return OwnerKind{}, false
+	for _, kind := range c.Kinds {
+		if kind.Name == h.ObjectKind {
+			return kind, true
+		}
 	}
-	return c.Kinds[i], true
+	return OwnerKind{}, false
 }
 
 func (c *Collector) findOwner(ctx context.Context, h lease.Holder, withPods bool) (Owner, error) {

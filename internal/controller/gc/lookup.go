@@ -19,8 +19,7 @@ func ownerOf(p lease.Pin) lease.Holder {
 	return h
 }
 
-// pinOwnerLookup is the result of looking up the pod name or virtual machine that an address is pinned to. It
-// holds the facts found, or an error.
+// pinOwnerLookup has the facts about the pod name or virtual machine that an address is pinned to, or an error.
 type pinOwnerLookup struct {
 	owner lease.Holder
 	keep.Facts
@@ -108,10 +107,10 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*pinOwnerLook
 			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.owner.Namespace, l.owner.Name, err)
 		}
 	}
-	pinned := c.newEndpointPinChecker()
+	blocks := map[string]lease.Block{}
 	for _, l := range lookups {
 		if l.Endpoint != nil && l.Pod != nil && !l.Pod.Started {
-			l.Endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.Endpoint)
+			l.Endpoint.Addresses, l.err = c.pinnedAddresses(ctx, l.Endpoint, blocks)
 		}
 	}
 }

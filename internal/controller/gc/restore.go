@@ -78,7 +78,7 @@ func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint
 	if cluster.AwaitsFirstPod(&deleted) {
 		return nil
 	}
-	pinned, err := c.newEndpointPinChecker().pinnedAddresses(ctx, &deleted)
+	pinned, err := c.pinnedAddresses(ctx, &deleted, map[string]lease.Block{})
 	if err != nil || len(pinned) == 0 {
 		return err
 	}
@@ -94,7 +94,6 @@ func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint
 	return c.createEndpointIfAbsent(ctx, deleted)
 }
 
-// createEndpointIfAbsent recreates a deleted endpoint, unless an endpoint of that name exists.
 func (c *Collector) createEndpointIfAbsent(ctx context.Context, deleted lease.Endpoint) error {
 	deleted.Version = ""
 	if _, err := c.Cluster.PutEndpoint(ctx, deleted); err != nil && !errors.Is(err, lease.ErrConflict) {

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -28,8 +27,7 @@ import (
 // StatefulSet without a policy costs no request, unless it orphans its pods. The retention of orphaned pods expires
 // at a resync of their endpoints.
 
-// retentionAnnotationUpdate holds the current and the desired retention note of a SpiderEndpoint. The note is
-// a copy of a StatefulSet's policy for retaining addresses, stored in annotations.
+// retentionAnnotationUpdate holds the current and the desired copy of the policy in a SpiderEndpoint.
 type retentionAnnotationUpdate struct {
 	endpoint      *holder.Endpoint
 	current, next identity.EndpointRetentionAnnotations
@@ -52,8 +50,7 @@ func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set keep.S
 	return retentionAnnotationUpdate{e, is, next}
 }
 
-// pendingRetentionUpdates returns a change for each SpiderEndpoint of a StatefulSet whose annotations do not
-// match the StatefulSet's address retention policy. key is the StatefulSet's namespace/name.
+// pendingRetentionUpdates returns a change for each outdated SpiderEndpoint of the StatefulSet with this namespace/name.
 func (r *reconciler) pendingRetentionUpdates(key string) (changes []retentionAnnotationUpdate) {
 	if r.collector.Stateless {
 		return nil
@@ -97,8 +94,7 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *reconcile.StatefulSet) {
 	}
 }
 
-// enqueueIfRetentionOutdated queues the StatefulSet of a SpiderEndpoint if the endpoint's annotations do not match
-// the StatefulSet's address retention policy.
+// enqueueIfRetentionOutdated queues the StatefulSet of a SpiderEndpoint whose copy of the policy is outdated.
 func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
 	name, ordinal, ok := identity.SplitStatefulSetPodName(e.Name)
 	if !ok || r.collector.Stateless || !e.Record.Sticky {
@@ -107,17 +103,6 @@ func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
 	key := e.Namespace + "/" + name
 	if c := planRetentionAnnotationUpdate(e, ordinal, r.cachedStatefulSet(key)); c.current != c.next {
 		r.queue.Add(copyRetentionPolicy(key))
-	}
-}
-
-// enqueueRetentionUpdatesForBlock checks the SpiderEndpoint of each pod that has a pin in the block. It
-// queues the pod's StatefulSet if the endpoint's copy of the retention policy is outdated. Endpoint events
-// alone are not enough, because a pin may reach the cache later than its endpoint.
-func (r *reconciler) enqueueRetentionUpdatesForBlock(b *ipblock.Object) {
-	for _, p := range b.Block.Pins {
-		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Holder().Kind == lease.HolderPodName {
-			r.enqueueIfRetentionOutdated(e)
-		}
 	}
 }
 
@@ -143,7 +128,7 @@ func (t copyRetentionPolicy) do(ctx context.Context, r *reconciler) (again bool,
 	case !was.retains() && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0:
 		return true, nil
 	default:
-		r.policies.drop(key, was)
+		r.policies.CompareAndDelete(key, was) // Another policy may have replaced it.
 	}
 	return false, nil
 }

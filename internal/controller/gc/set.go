@@ -25,11 +25,8 @@ const policyMemoryPeriod = 15 * time.Minute
 var errDeletionUnseen = fmt.Errorf("%w: the cache still has the deleted StatefulSet", lease.ErrConflict)
 
 // policyMemory holds, by namespace/name, what the event handlers know of each StatefulSet: that it exists, or its
-// last retention policy if it was deleted recently.
-type policyMemory struct {
-	mu       sync.Mutex
-	policies map[string]rememberedPolicy
-}
+// last retention policy if it was deleted recently. Each value is a [rememberedPolicy].
+type policyMemory struct{ sync.Map }
 
 type rememberedPolicy struct {
 	identity.StatefulSetRetention
@@ -40,25 +37,9 @@ type rememberedPolicy struct {
 func (p rememberedPolicy) retains() bool { return p.WhenDeleted || p.WhenOrphaned }
 
 func (m *policyMemory) get(key string) (policy rememberedPolicy, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	policy, ok = m.policies[key]
+	stored, _ := m.Load(key)
+	policy, ok = stored.(rememberedPolicy)
 	return policy, ok
-}
-
-func (m *policyMemory) put(key string, policy rememberedPolicy) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.policies[key] = policy
-}
-
-// drop forgets a policy, unless another one has replaced it.
-func (m *policyMemory) drop(key string, policy rememberedPolicy) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.policies[key] == policy {
-		delete(m.policies, key)
-	}
 }
 
 // followDeletionsOfStatefulSets keeps [policyMemory] current, and queues what a deleted StatefulSet leaves behind. It
@@ -66,7 +47,7 @@ func (m *policyMemory) drop(key string, policy rememberedPolicy) {
 func (r *reconciler) followDeletionsOfStatefulSets() error {
 	return r.StatefulSets.On(
 		func(_, is *reconcile.StatefulSet) {
-			r.policies.put(is.Namespace+"/"+is.Name, rememberedPolicy{StatefulSetRetention: is.Retention})
+			r.policies.Store(is.Namespace+"/"+is.Name, rememberedPolicy{StatefulSetRetention: is.Retention})
 		},
 		func(was *reconcile.StatefulSet) {
 			r.rememberDeletion(was.Namespace+"/"+was.Name, was.Retention.AfterStatefulSetDeletion())
@@ -75,8 +56,7 @@ func (r *reconciler) followDeletionsOfStatefulSets() error {
 		})
 }
 
-// fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
-// StatefulSet it returns the remembered retention policy.
+// fetchStatefulSet is [Collector.StatefulSet]. For a recently deleted StatefulSet it returns the remembered policy.
 func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name string) (keep.StatefulSet, error) {
 	set, err := r.Cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
@@ -96,9 +76,7 @@ func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name strin
 	return keep.StatefulSet{}, lease.ErrNotFound
 }
 
-// cachedStatefulSet returns a StatefulSet's pod ordinals and retention policy from the informer cache. For a
-// recently deleted StatefulSet it returns the remembered policy. For an unknown StatefulSet it returns the
-// zero value.
+// cachedStatefulSet is fetchStatefulSet for the cache. For an unknown StatefulSet it returns the zero value.
 func (r *reconciler) cachedStatefulSet(key string) keep.StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
 		return keep.StatefulSet{StatefulSetOrdinals: set.Ordinals, Retention: set.Retention, Exists: true}
@@ -109,7 +87,7 @@ func (r *reconciler) cachedStatefulSet(key string) keep.StatefulSet {
 
 // rememberDeletion keeps the retention policy of a deleted StatefulSet, and queues the update of its endpoints.
 func (r *reconciler) rememberDeletion(key string, policy identity.StatefulSetRetention) {
-	r.policies.put(key, rememberedPolicy{policy, time.Now()})
+	r.policies.Store(key, rememberedPolicy{policy, time.Now()})
 	r.queue.Add(copyRetentionPolicy(key))
 }
 
