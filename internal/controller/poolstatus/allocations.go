@@ -2,12 +2,15 @@ package poolstatus
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -38,8 +41,20 @@ func (r *reconciler) poolNamesInEndpoints() []string {
 // the pool's IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. Their
 // names are among the given ones. The second result limits a search in these objects to the pool.
 func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool, names []string) (holder.ClusterObjects, holder.PoolScope) {
-	scope := r.holderSearchScope(pool)
-	records := holder.ClusterObjects{EndpointOf: func(h lease.Holder) *holder.Endpoint {
+	addrs, err := r.poolAddresses(pool)
+	if err != nil {
+		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
+	}
+	otherAddrs := sync.OnceValue(func() *netipx.IPSet { return r.addressesOfOtherPools(pool.Name) }) // Only a deleted pool needs them.
+	scope := holder.PoolScope{
+		Pool: pool.Name, Addresses: addrs,
+		InOtherPool: func(addr netip.Addr) bool { return otherAddrs().Contains(addr) },
+		IsOtherPool: func(name string) bool {
+			_, exists := r.Pools.Get(name)
+			return exists && name != pool.Name
+		},
+	}
+	records := holder.ClusterObjects{Blocks: r.blocksOf(addrs), EndpointOf: func(h lease.Holder) *holder.Endpoint {
 		e, _ := r.Endpoints.Get(h.Key())
 		return e
 	}}
@@ -48,27 +63,7 @@ func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool, names 
 			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexEndpointsByPool, name)...)
 		}
 	}
-	r.eachBlock(scope.Addresses, func(b *ipblock.Object) { records.Blocks = append(records.Blocks, b) })
 	return records, scope
-}
-
-func (r *reconciler) holderSearchScope(pool *v2beta1.SpiderIPPool) holder.PoolScope {
-	addrs, err := r.poolAddresses(pool)
-	if err != nil {
-		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
-	}
-	isOtherPool := func(name string) bool {
-		_, exists := r.Pools.Get(name)
-		return exists && name != pool.Name
-	}
-	var otherAddrs *netipx.IPSet // The set is computed lazily, because only a deleted pool needs it.
-	inOtherPool := func(addr netip.Addr) bool {
-		if otherAddrs == nil {
-			otherAddrs = r.addressesOfOtherPools(pool.Name)
-		}
-		return otherAddrs.Contains(addr)
-	}
-	return holder.PoolScope{Pool: pool.Name, Addresses: addrs, IsOtherPool: isOtherPool, InOtherPool: inOtherPool}
 }
 
 // addressesOfOtherPools returns the addresses of all pools that are not being deleted, except the named pool.
@@ -94,20 +89,95 @@ func toAllocations(table *holder.EvidenceByAddress) map[netip.Addr]v2beta1.Alloc
 
 // addressesOnNodeInterfaces returns the addresses in addrs that are configured on the nodes' own interfaces.
 func (r *reconciler) addressesOnNodeInterfaces(addrs *netipx.IPSet) (onNodes []v2beta1.Unusable) {
-	r.eachBlock(addrs, func(b *ipblock.Object) {
+	for _, b := range r.blocksOf(addrs) {
 		for _, p := range b.Block.Pins {
 			if h := p.Holder(); h.Kind == lease.HolderNode && addrs.Contains(p.Addr) {
 				onNodes = append(onNodes, v2beta1.Unusable{Addr: p.Addr, Why: fmt.Sprintf("address of node %s on %s", h.Name, h.Interface)})
 			}
 		}
-	})
+	}
 	slices.SortFunc(onNodes, func(x, y v2beta1.Unusable) int { return x.Addr.Compare(y.Addr) })
 	return onNodes
 }
 
-// eachBlock calls do for each cached block that contains an address in addrs.
-func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
-	for _, b := range r.Blocks.Overlapping(addrs.Prefixes()...) {
-		do(b)
+// blocksOf returns the cached blocks that contain an address in addrs.
+func (r *reconciler) blocksOf(addrs *netipx.IPSet) []*ipblock.Object {
+	return r.Blocks.Overlapping(addrs.Prefixes()...)
+}
+
+// countUsage counts the free, reserved, held and assigned addresses among all those of a pool. usable are those that no
+// SpiderReservedIP excludes. The cost depends on how many addresses are leased or pinned, not on the size of the pool.
+//
+// An address on a node's own interface does not count as part of the pool. A reserved address stays reserved even if a
+// node leases it.
+func countUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, blocks []*ipblock.Object) metrics.PoolAddressCounts {
+	u := metrics.PoolAddressCounts{Free: parts.Count(usable)}
+	if !all.Equal(usable) {
+		var b netipx.IPSetBuilder
+		b.AddSet(all)
+		b.RemoveSet(usable)
+		reserved, _ := b.IPSet() // Only an invalid range causes an error, and a set has none.
+		u.Reserved = parts.Count(reserved)
 	}
+	take := func(addr netip.Addr) {
+		if usable.Contains(addr) {
+			u.Free--
+		} else {
+			u.Reserved--
+		}
+	}
+	for addr := range pods {
+		if all.Contains(addr) {
+			take(addr)
+			u.Assigned++
+		}
+	}
+	for _, b := range blocks {
+		prefix, taken := b.Prefix(), b.LeasedOrPinned()
+		for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
+			if _, used := pods[addr]; used || !taken.Has(lease.Offset(addr)) || !all.Contains(addr) {
+				continue
+			}
+			if pin, _ := b.Block.PinAt(addr); pin.Holder().Kind == lease.HolderNode {
+				take(addr)
+			} else if usable.Contains(addr) {
+				take(addr)
+				u.Held++
+			}
+		}
+	}
+	return u
+}
+
+// formerPools remembers the pools that are gone, for as long as SpiderEndpoints name them. Without it, each status
+// would need a look at the names of all pools. It is as current as the event handlers, which queue the pools that
+// they concern afterwards.
+type formerPools struct {
+	mu    sync.Mutex
+	names map[string]bool
+}
+
+// consider remembers those of the names that no pool has.
+func (f *formerPools) consider(caches *reconcile.Caches, names ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		if _, exists := caches.Pools.Get(name); !exists {
+			if f.names == nil {
+				f.names = map[string]bool{}
+			}
+			f.names[name] = true
+		}
+	}
+}
+
+// list returns the names in order, and forgets those that have a pool again, or no endpoint any more.
+func (f *formerPools) list(caches *reconcile.Caches) []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.names, func(name string, _ bool) bool {
+		_, exists := caches.Pools.Get(name)
+		return exists || len(caches.Endpoints.By(reconcile.IndexEndpointsByPool, name)) == 0
+	})
+	return slices.Sorted(maps.Keys(f.names))
 }

@@ -1,10 +1,13 @@
 package poolstatus
 
 import (
+	"context"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -27,21 +30,17 @@ const sandboxGracePeriod = 5 * time.Second
 type waitingPodCounter struct {
 	forecast.Facts
 	namespaces map[string]*metav1.PartialObjectMetadata
-	// node returns a node by name.
-	node func(name string) (*corev1.Node, bool)
-	// exhausted is the set of the names of pools that have no address left.
+	// exhausted has the names of the pools that have no address left.
 	exhausted map[string]bool
-	// endpoint returns the SpiderEndpoint that records the addresses of the named pod.
-	endpoint func(namespace, name string) (*holder.Endpoint, bool)
-	// block returns a cached IPBlock.
-	block func(name string) (*ipblock.Object, bool)
-	// network fetches a network by namespace/name.
-	network func(name string) forecast.Network
+	// node, endpoint and block read the caches, and network asks the API server.
+	node     func(name string) (*corev1.Node, bool)
+	endpoint func(key string) (*holder.Endpoint, bool)
+	block    func(name string) (*ipblock.Object, bool)
+	network  func(key string) forecast.Network
 
 	// waiting counts the waiting pods by pool name.
 	waiting map[string]int64
-	// shares holds what each namespace has cost.
-	shares map[string]namespaceShare
+	shares  map[string]namespaceShare
 }
 
 // namespaceShare is what the pods of one namespace have cost in one count.
@@ -118,7 +117,7 @@ func (c *waitingPodCounter) awaitedPools(pod *selection.Pod, deadline time.Time)
 
 // hasAddress reports whether the pod holds an address with this IP version for the interface.
 func (c *waitingPodCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
-	e, ok := c.endpoint(pod.Namespace, pod.Name)
+	e, ok := c.endpoint(pod.Namespace + "/" + pod.Name)
 	if !ok {
 		return false
 	}
@@ -126,4 +125,98 @@ func (c *waitingPodCounter) hasAddress(pod *corev1.Pod, ifname string, version i
 		holders := holder.Find(holder.WithBlocks(c.block, e), holder.PolicyForConfirmedHolders())
 		return a.Addr.Is4() == (version == 4) && holders.IsHeldBy(a.Addr, lease.Holder{Namespace: pod.Namespace, Name: pod.Name})
 	})
+}
+
+// waitingPodCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
+const waitingPodCountInterval = 10 * time.Second
+
+// updateWaitingPodCounts counts the pods that wait for addresses, and queues the pools whose count has changed.
+func (r *reconciler) updateWaitingPodCounts(ctx context.Context) {
+	counted, err := r.countWaitingPods(ctx)
+	if err != nil {
+		if ctx.Err() == nil {
+			r.Log.Warn("count the pods that wait for addresses", "err", err)
+		}
+		return
+	}
+	r.mu.Lock()
+	before := r.waitingPods
+	r.waitingPods = counted
+	r.mu.Unlock()
+	for pool := range sets.KeySet(before).Union(sets.KeySet(counted)) {
+		if before[pool] != counted[pool] {
+			r.enqueue(pool)
+		}
+	}
+}
+
+// countWaitingPods returns how many pods wait for an address, by pool. It lists the pending pods only if some
+// pool has all its addresses leased or pinned. The API server serves that list from its watch cache.
+func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
+	pools, exhausted := forecast.PoolsByName{}, map[string]bool{}
+	for _, pool := range r.Pools.All() {
+		pools[pool.Name] = pool
+		if isScarceConditionTrue(pool) {
+			exhausted[pool.Name] = true
+		}
+	}
+	if len(exhausted) == 0 {
+		return nil, nil
+	}
+	c := &waitingPodCounter{
+		Facts: forecast.Facts{
+			Settings: r.settings.Selection, Sources: r.settings.Sources, Pools: pools, Networks: map[string]forecast.Network{"": r.guessDefaultNetwork()},
+		},
+		namespaces: map[string]*metav1.PartialObjectMetadata{}, exhausted: exhausted,
+		node: r.Nodes.Get, endpoint: r.Endpoints.Get, block: r.Blocks.Get,
+		network: func(key string) forecast.Network { return r.fetchNetwork(ctx, key) },
+		waiting: map[string]int64{}, shares: map[string]namespaceShare{},
+	}
+	pending := metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName!=", ResourceVersion: "0"}
+	_, err := bounded.List(ctx, r.Cluster.Kube().Pods(metav1.NamespaceAll).List, pending, func(pod *corev1.Pod) bool {
+		if lacksSandbox(pod, time.Now()) {
+			r.fetchNamespaceOnce(ctx, c, pod.Namespace)
+			c.count(pod)
+		}
+		return true
+	})
+	return c.waiting, err
+}
+
+// fetchNamespaceOnce fetches a namespace, which determines which pools its pods may use. A namespace that cannot be
+// read is ignored, which may make the count wrong.
+func (r *reconciler) fetchNamespaceOnce(ctx context.Context, c *waitingPodCounter, name string) {
+	if c.namespaces[name] == nil {
+		c.namespaces[name] = &metav1.PartialObjectMetadata{}
+		if stored, err := r.Cluster.Kube().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
+			c.namespaces[name].ObjectMeta = bounded.NamespaceMeta(&stored.ObjectMeta)
+		}
+	}
+}
+
+// fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
+func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) forecast.Network {
+	namespace, name, _ := strings.Cut(namespacedName, "/")
+	stored, err := r.Cluster.Kube().Networks(namespace).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return forecast.Network{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
+	}
+	network, _ := forecast.ParseNetwork(namespacedName, stored.Spec.Config) // The result says what is invalid.
+	return network
+}
+
+// guessDefaultNetwork returns a guess at the cluster's default network, which serves pods that name no
+// network. The controller cannot read the real configuration, a file on the nodes. If Holdfast has assigned
+// addresses only to secondary interfaces, the guess is that another IPAM serves the first interface.
+// Otherwise the result is the zero Network.
+func (r *reconciler) guessDefaultNetwork() (guess forecast.Network) {
+	for _, e := range r.Endpoints.All() {
+		for _, a := range e.Record.Addresses {
+			if a.Interface == cluster.FirstInterface {
+				return forecast.Network{}
+			}
+			guess.IPAM = "another"
+		}
+	}
+	return guess
 }

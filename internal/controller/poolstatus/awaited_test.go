@@ -48,7 +48,7 @@ func clusterOf(t *testing.T) *waitingPodCounter {
 		},
 		node:      func(string) (*corev1.Node, bool) { return &worker, true },
 		exhausted: map[string]bool{"full": true, "also-full": true, "default": true, "of-net": true, "six": true},
-		endpoint:  func(string, string) (*holder.Endpoint, bool) { return nil, false },
+		endpoint:  func(string) (*holder.Endpoint, bool) { return nil, false },
 	}
 	for name, subnet := range map[string]string{
 		"full": "10.1.0.0/16", "also-full": "10.2.0.0/16", "left": "10.3.0.0/16", "default": "10.4.0.0/16", "of-net": "10.5.0.0/16", "six": "fd00::/64",
@@ -89,9 +89,7 @@ func TestPodWaitsForEachPoolThatItMayUseIfNoneHasAnAddress(t *testing.T) {
 func TestPodThatKeepsAnAddressWaitsForNoOther(t *testing.T) {
 	c := clusterOf(t)
 	kept := endpointOf("web-0", "u0", "1", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.1.0.1/16"})
-	c.endpoint = func(namespace, name string) (*holder.Endpoint, bool) {
-		return kept, namespace+"/"+name == "shop/web-0"
-	}
+	c.endpoint = func(key string) (*holder.Endpoint, bool) { return kept, key == "shop/web-0" }
 	pod := podWith(map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`})
 	addr := kept.Record.Addresses[0].Addr
 	b, _ := lease.NewBlock(lease.BlockOf(addr))

@@ -73,7 +73,13 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
 	}
-	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), r.leasedOrPinnedInBlock) {
+	taken := func(prefix netip.Prefix) lease.Set {
+		if b, ok := r.Blocks.Get(lease.Name(prefix)); ok {
+			return b.LeasedOrPinned()
+		}
+		return 0
+	}
+	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), taken) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
 		if withheld := r.countUnreleasedAddresses(addrs).String(); withheld != "" {
@@ -83,17 +89,9 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
-// isNodeResponsive reports whether the node's kubelet responds. A deleted Node counts as responsive, because
-// its leases end soon without help from a user.
-func (r *reconciler) isNodeResponsive(name string) bool {
-	node, ok := r.Nodes.Get(name)
-	return !ok || cluster.IsKubeletReporting(node) // The leases of a deleted Node end soon.
-}
-
-// nodeChanged handles a change of a Node. When a kubelet stops or resumes responding, it queues the pools
-// whose addresses are all leased or pinned. A change of labels also queues the pools with spec.perNode.
-// The node's number selects its part of such a pool, and may now be missing or equal
-// to another node's number.
+// nodeChanged queues the scarce pools when a kubelet stops or resumes responding. A change of labels also queues the
+// pools with spec.perNode: the node's number selects its part of such a pool, and may now be missing or equal to
+// another node's number.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	if was == nil {
 		r.countNodes()
@@ -133,26 +131,11 @@ func (r *reconciler) withoutReservedIPs(addrs *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(addrs)
 	for _, reserved := range r.ReservedIPs.Overlapping(addrs.Prefixes()...) {
-		if reserved.DeletionTimestamp != nil {
-			continue
-		}
-		// An invalid SpiderReservedIP excludes nothing. The agents report it.
-		if set, _ := reserved.Spec.Addresses(); set != nil {
+		if reserved.DeletionTimestamp == nil {
+			set, _ := reserved.Spec.Addresses() // An invalid item excludes nothing. The agents report it.
 			b.RemoveSet(set)
 		}
 	}
-	left, err := b.IPSet()
-	if err != nil {
-		return addrs
-	}
+	left, _ := b.IPSet() // Only an invalid range causes an error, and a set has none.
 	return left
-}
-
-// leasedOrPinnedInBlock returns the leased or pinned addresses of the block with this prefix.
-func (r *reconciler) leasedOrPinnedInBlock(prefix netip.Prefix) lease.Set {
-	b, ok := r.Blocks.Get(lease.Name(prefix))
-	if !ok {
-		return 0
-	}
-	return b.LeasedOrPinned()
 }

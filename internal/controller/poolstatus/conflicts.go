@@ -37,19 +37,18 @@ func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 }
 
 func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
-	canceled := isDeletionCanceled(was)
 	r.mu.Lock()
 	delete(r.lastStatusWrite, was.Name)
 	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
 	delete(r.dueSurveys, was.Name)
-	if canceled {
+	if isDeletionCanceled(was) {
 		r.poolsToRecreate[was.Name] = was
 	}
 	r.mu.Unlock()
 	r.Surveyor.ForgetPool(was.Name)
-	r.poolDefaults.forgetDeletedObject(was.Name)
+	r.poolDefaults.attemptsToSkip.Delete(was.Name)
 	r.former.consider(r.Caches, was.Name)
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
 	r.enqueuePoolsWithOverlappingSubnet(was)
@@ -58,17 +57,16 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 // spiderSubnetChanged queues the pools in the old and the new network of a SpiderSubnet, unless only its status or
 // metadata has changed. was is nil for a new SpiderSubnet.
 func (r *reconciler) spiderSubnetChanged(was, is *v2beta1.SpiderSubnet) {
-	if was != nil && was.UID == is.UID && was.Generation == is.Generation {
-		return
-	}
-	if was != nil {
+	if was == nil || was.UID != is.UID || was.Generation != is.Generation {
 		r.enqueuePoolsOfSpiderSubnet(was)
+		r.enqueuePoolsOfSpiderSubnet(is)
 	}
-	r.enqueuePoolsOfSpiderSubnet(is)
 }
 
 func (r *reconciler) enqueuePoolsOfSpiderSubnet(s *v2beta1.SpiderSubnet) {
-	r.enqueuePoolsWithOverlappingSubnet(&v2beta1.SpiderIPPool{Spec: *s.Spec.AsPool()})
+	if s != nil {
+		r.enqueuePoolsWithOverlappingSubnet(&v2beta1.SpiderIPPool{Spec: *s.Spec.AsPool()})
+	}
 }
 
 func (r *reconciler) enqueuePoolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) {
@@ -78,12 +76,11 @@ func (r *reconciler) enqueuePoolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPoo
 }
 
 // poolsWithOverlappingSubnet returns the other pools whose subnets overlap this pool's subnet, ordered by name.
-func (r *reconciler) poolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool {
+func (r *reconciler) poolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) (near []v2beta1.SpiderIPPool) {
 	subnet, err := pool.Spec.Prefix()
 	if err != nil {
 		return nil
 	}
-	var near []v2beta1.SpiderIPPool
 	for _, p := range r.Pools.Overlapping(subnet) {
 		if p.Name != pool.Name {
 			near = append(near, *p)

@@ -13,47 +13,36 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 // Defaulter applies the webhook's defaults to objects that were stored while the webhook was unreachable. It
 // uses the webhook's own rules, so that the two never undo each other's work.
 type Defaulter[T metav1.Object] struct {
 	client patcher[T]
-	// missingDefaults returns the defaults that an object lacks.
+	// missingDefaults returns the JSON Patch with the defaults that an object lacks.
 	missingDefaults func(T) []admission.Operation
-
-	mu sync.Mutex
-	// attemptsToSkip holds the last attempt for each object, by name, if the patch was unnecessary or rejected.
-	// The same version of the object is not patched again.
-	attemptsToSkip map[string]defaultingAttempt
+	// attemptsToSkip holds the last [defaultingAttempt] for each object, by name, if the patch was unnecessary or
+	// rejected. The same version of the object is not patched again.
+	attemptsToSkip sync.Map
 }
 
 // patcher fetches and patches objects of type T.
 type patcher[T any] interface {
+	kube.Patcher[T]
 	Get(ctx context.Context, name string, o metav1.GetOptions) (T, error)
-	Patch(ctx context.Context, name string, kind types.PatchType, patch []byte, o metav1.PatchOptions, subresources ...string) (T, error)
 }
 
-// defaultingAttempt identifies one attempt to apply defaults: the object, the generation of its spec, and the
-// paths of the missing defaults.
+// defaultingAttempt identifies one attempt to apply defaults.
 type defaultingAttempt struct {
 	uid          types.UID
 	generation   int64
 	missingPaths string
 }
 
-func newDefaultingAttempt(object metav1.Object, missing []admission.Operation) defaultingAttempt {
-	s := defaultingAttempt{uid: object.GetUID(), generation: object.GetGeneration()}
-	for _, o := range missing {
-		s.missingPaths += o.Path + " "
-	}
-	return s
-}
-
-// NewDefaulter returns a Defaulter that patches objects through the client. missing returns the JSON Patch
-// with the defaults that an object lacks.
+// NewDefaulter returns a Defaulter that patches objects through the client.
 func NewDefaulter[T metav1.Object](client patcher[T], missing func(T) []admission.Operation) *Defaulter[T] {
-	return &Defaulter[T]{client: client, missingDefaults: missing, attemptsToSkip: make(map[string]defaultingAttempt)}
+	return &Defaulter[T]{client: client, missingDefaults: missing}
 }
 
 // Apply applies the missing defaults to a cached object in one conditional update, and returns the stored
@@ -61,8 +50,11 @@ func NewDefaulter[T metav1.Object](client patcher[T], missing func(T) []admissio
 // unchanged.
 func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 	missing := c.missingDefaults(object)
-	name, at := object.GetName(), newDefaultingAttempt(object, missing)
-	if len(missing) == 0 || c.shouldSkipAttempt(name, at) {
+	name, attempt := object.GetName(), defaultingAttempt{uid: object.GetUID(), generation: object.GetGeneration()}
+	for _, o := range missing {
+		attempt.missingPaths += o.Path + " "
+	}
+	if skipped, _ := c.attemptsToSkip.Load(name); len(missing) == 0 || skipped == attempt {
 		return object, nil
 	}
 	// The object is fetched again, because the cached copy may be stale.
@@ -71,7 +63,7 @@ func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WrapIfWriteConflict(err))
 	}
 	if missing = c.missingDefaults(is); len(missing) == 0 {
-		c.skipAttemptFromNowOn(name, at)
+		c.attemptsToSkip.Store(name, attempt)
 		return object, nil
 	}
 	guard := admission.Operation{Op: "add", Path: "/metadata/resourceVersion", Value: is.GetResourceVersion()}
@@ -81,32 +73,13 @@ func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 	}
 	completed, err := c.client.Patch(ctx, name, types.JSONPatchType, patch, metav1.PatchOptions{})
 	if apierrors.IsInvalid(err) {
-		c.skipAttemptFromNowOn(name, at)
+		c.attemptsToSkip.Store(name, attempt)
 		return object, nil
 	}
 	if err != nil {
 		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WrapIfWriteConflict(err))
 	}
 	return completed, nil
-}
-
-func (c *Defaulter[T]) shouldSkipAttempt(name string, s defaultingAttempt) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.attemptsToSkip[name] == s
-}
-
-func (c *Defaulter[T]) skipAttemptFromNowOn(name string, s defaultingAttempt) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.attemptsToSkip[name] = s
-}
-
-// forgetDeletedObject drops what the Defaulter remembers about a deleted object.
-func (c *Defaulter[T]) forgetDeletedObject(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.attemptsToSkip, name)
 }
 
 // reservedIPChanged queues the pools whose addresses a SpiderReservedIP concerns.
@@ -129,7 +102,7 @@ func DefaultReservations(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		Begin: func() error {
 			return t.ReservedIPs.On(
 				func(_, is *v2beta1.SpiderReservedIP) { queue.Add(is.Name) },
-				func(was *v2beta1.SpiderReservedIP) { defaults.forgetDeletedObject(was.Name) })
+				func(was *v2beta1.SpiderReservedIP) { defaults.attemptsToSkip.Delete(was.Name) })
 		},
 		Work: queue.Workers(1, t.Log, func(ctx context.Context, name string) (again bool, err error) {
 			if reserved, ok := t.ReservedIPs.Get(name); ok {

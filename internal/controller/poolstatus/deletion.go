@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -43,11 +41,7 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 	if slices.Contains(pool.Finalizers, v2beta1.Finalizer) || len(r.allocationsOf(pool)) == 0 {
 		return pool, nil
 	}
-	held, err := setFinalizers(ctx, r.Cluster.Kinds(), pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
-	if err != nil {
-		return pool, err
-	}
-	return held, nil
+	return r.setFinalizers(ctx, pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
 }
 
 // isDeletionCanceled reports whether a pool is deleted, and the user wants to keep it.
@@ -77,7 +71,7 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 			return true, err
 		}
 	}
-	stays, err = FinishOrCancelPoolDeletion(ctx, r.Cluster.Kinds(), pool, r.Log)
+	stays, err = r.finishOrCancelDeletion(ctx, pool)
 	if stays && err != nil {
 		r.lastingEvents.Set(topic, reconcile.Warning(*reconcile.PoolReference(pool), "PoolNotKept", err.Error()))
 		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
@@ -86,14 +80,13 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 	return stays, err
 }
 
-// FinishOrCancelPoolDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion
-// with the keep-pool annotation, it then recreates the pool. Recreation is impossible while the pool has
-// other finalizers or the webhook would reject it. In that case the finalizer remains, stays is true, and
-// the error gives the reason.
-func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
+// finishOrCancelDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion, it then
+// recreates the pool. That is impossible while the pool has other finalizers or the webhook would reject it. In that
+// case the finalizer remains, stays is true, and the error gives the reason.
+func (r *reconciler) finishOrCancelDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
-		_, err := setFinalizers(ctx, kinds, pool, others)
+	if !isDeletionCanceled(pool) {
+		_, err := r.setFinalizers(ctx, pool, others)
 		return false, err
 	}
 	if len(others) > 0 {
@@ -104,10 +97,13 @@ func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *
 	// A dry run shows whether the webhooks would accept the copy. The API server calls them before it finds
 	// that the name is still taken.
 	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
-	if _, err := kinds.IPPools().Create(ctx, again, dryRun); err != nil && !apierrors.IsAlreadyExists(err) {
+	if _, err := r.Cluster.Kinds().IPPools().Create(ctx, again, dryRun); err != nil && !apierrors.IsAlreadyExists(err) {
 		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: %w", pool.Name, err)
 	}
-	return false, recreatePool(ctx, kinds, pool, again, log)
+	if err := r.replacePool(ctx, pool, again); err != nil {
+		return false, fmt.Errorf("create pool %s again: %w", pool.Name, err)
+	}
+	return false, nil
 }
 
 // copyOfDeletedPool returns the pool that replaces a pool whose deletion is canceled.
@@ -131,7 +127,7 @@ func (r *reconciler) recreatePoolIfKept(ctx context.Context, name string) error 
 	}
 	_, err := r.Cluster.Kinds().IPPools().Create(ctx, copyOfDeletedPool(deleted), metav1.CreateOptions{})
 	switch {
-	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err):
+	case isRefused(err):
 		r.Events.Eventf(reconcile.PoolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
 	case err != nil && !apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create pool %s again: %w", name, err)
@@ -144,32 +140,30 @@ func (r *reconciler) recreatePoolIfKept(ctx context.Context, name string) error 
 	return nil
 }
 
-// recreatePool replaces a deleted pool with a copy, because Kubernetes cannot undo a deletion.
-func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, replacement *v2beta1.SpiderIPPool, log *slog.Logger) error {
+// replacePool replaces a deleted pool with a copy, because Kubernetes cannot undo a deletion.
+func (r *reconciler) replacePool(ctx context.Context, deleted, replacement *v2beta1.SpiderIPPool) error {
 	manifest, err := json.Marshal(replacement)
 	if err != nil {
-		return fmt.Errorf("create pool %s again: %w", replacement.Name, err)
+		return err
 	}
-	log.Info("creating a deleted pool again", "pool", replacement.Name, "manifest", string(manifest))
-	refused := func(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) }
-	replace := func(ctx context.Context) (done bool, err error) {
-		_, err = kube.PatchField(ctx, kinds.IPPools(), deleted, "metadata.finalizers", []string{})
+	r.Log.Info("creating a deleted pool again", "pool", replacement.Name, "manifest", string(manifest))
+	pools := r.Cluster.Kinds().IPPools()
+	return wait.PollUntilContextCancel(ctx, reconcile.InitialRetryDelay, true, func(ctx context.Context) (done bool, err error) {
+		_, err = kube.PatchField(ctx, pools, deleted, "metadata.finalizers", []string{})
 		switch {
-		case apierrors.IsConflict(err) || refused(err):
+		case apierrors.IsConflict(err) || isRefused(err):
 			return false, reconcile.WrapIfWriteConflict(err)
 		case err != nil && !apierrors.IsNotFound(err):
 			return false, nil // The pool may be gone and only this process has a copy, so keep retrying.
 		}
-		if _, err = kinds.IPPools().Create(ctx, replacement, metav1.CreateOptions{}); refused(err) {
+		if _, err = pools.Create(ctx, replacement, metav1.CreateOptions{}); isRefused(err) {
 			return false, err
 		}
 		return err == nil || apierrors.IsAlreadyExists(err), nil
-	}
-	if err := wait.PollUntilContextCancel(ctx, reconcile.InitialRetryDelay, true, replace); err != nil {
-		return fmt.Errorf("create pool %s again: %w", replacement.Name, err)
-	}
-	return nil
+	})
 }
+
+func isRefused(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) }
 
 // isCRDDeleted reports whether the CustomResourceDefinition of pools is gone or being deleted.
 func (r *reconciler) isCRDDeleted(ctx context.Context) (bool, error) {
@@ -188,11 +182,12 @@ func (r *reconciler) isCRDDeleted(ctx context.Context) (bool, error) {
 	return found.DeletionTimestamp != nil, nil
 }
 
-// setFinalizers writes a pool's finalizers, unless the pool has changed since it was read.
-func setFinalizers(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
-	changed, err := kube.PatchField(ctx, kinds.IPPools(), pool, "metadata.finalizers", finalizers)
+// setFinalizers writes a pool's finalizers, unless the pool has changed since it was read. After an error, it returns
+// the pool as it was.
+func (r *reconciler) setFinalizers(ctx context.Context, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
+	changed, err := kube.PatchField(ctx, r.Cluster.Kinds().IPPools(), pool, "metadata.finalizers", finalizers)
 	if err != nil {
-		return nil, fmt.Errorf("write the finalizers of pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
+		return pool, fmt.Errorf("write the finalizers of pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	return changed, nil
 }

@@ -1,12 +1,9 @@
 package poolstatus
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
-	"time"
 
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
@@ -17,9 +14,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
-
-// waitingPodCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
-const waitingPodCountInterval = 10 * time.Second
 
 // setCountsAndExhaustedCondition records the pool's address counts in its status and in the metrics, and sets
 // the Exhausted condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its
@@ -36,7 +30,7 @@ func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, 
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
-	use := r.countUsage(pool.Spec.PerNode, addrs, pods)
+	use := countUsage(pool.Spec.PerNode, addrs, r.withoutReservedIPs(addrs), pods, r.blocksOf(addrs))
 	r.Metrics.SetPoolCounts(pool.Name, use)
 	r.Metrics.SetPoolAutomatic(pool.Name, application.IsAutomatic(pool))
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
@@ -88,27 +82,4 @@ func (r *reconciler) recordExhaustionEvent(was, is *v2beta1.SpiderIPPool) {
 		kind = corev1.EventTypeNormal
 	}
 	r.Events.Event(reconcile.PoolReference(is), kind, c.Reason, c.Message)
-}
-
-// updateWaitingPodCounts counts the pods that wait for addresses, and queues the pools whose count has changed.
-func (r *reconciler) updateWaitingPodCounts(ctx context.Context) {
-	counted, err := r.countWaitingPods(ctx)
-	if err != nil {
-		if ctx.Err() == nil {
-			r.Log.Warn("count the pods that wait for addresses", "err", err)
-		}
-		return
-	}
-	r.mu.Lock()
-	before := r.waitingPods
-	r.waitingPods = counted
-	r.mu.Unlock()
-	either := map[string]int64{}
-	maps.Copy(either, before)
-	maps.Copy(either, counted)
-	for pool := range either {
-		if before[pool] != counted[pool] {
-			r.enqueue(pool)
-		}
-	}
 }

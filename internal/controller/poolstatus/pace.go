@@ -105,10 +105,3 @@ func (r *reconciler) enqueueAllocationChange(pool string) {
 	}
 	r.writePacers[pool] = pacer
 }
-
-// forgetWritePacer drops the writePacer of a deleted pool.
-func (r *reconciler) forgetWritePacer(pool string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.writePacers, pool)
-}

@@ -1,7 +1,7 @@
 // Package poolstatus maintains the status of SpiderIPPools: how many addresses are in use and by which pods
 // (allocations.go), whether agents have to yield unused leases (conditions.go), which rules the pool violates
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
-// left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have
+// left (exhausted.go, awaited.go). It also starts the survey of a new pool for addresses that pods already have
 // (survey.go), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
 // (defaults.go), and tells the routed network's pools from those of LANs (links.go).
 // pace.go decides which changes are written at once, and which are gathered.
@@ -59,8 +59,7 @@ const (
 	maxAllocatedIPsBytes = 1 << 20
 )
 
-// allocatedIPsByteLimit returns the size in bytes above which status.allocatedIPs is omitted, in a cluster with
-// this number of agents.
+// allocatedIPsByteLimit returns the size above which status.allocatedIPs is omitted.
 func allocatedIPsByteLimit(agents int) int {
 	return min(maxAllocatedIPsBytes, maxWatchBytesPerWrite/max(agents, 1))
 }
@@ -86,19 +85,17 @@ type reconciler struct {
 	nodeCount atomic.Int64
 
 	mu sync.Mutex
-	// lastStatusWrite is when the status of each pool was last written.
+	// These maps are keyed by the name of a pool.
 	lastStatusWrite map[string]time.Time
-	// writePacers tracks how fast pods get and lose addresses, by pool.
-	writePacers map[string]writePacer
-	// addressesByPool caches the addresses of each pool, and conflicts caches its rule violations.
+	writePacers     map[string]writePacer
 	addressesByPool map[string]parsedPoolAddresses
 	conflicts       map[string]cachedConflictMessage
 	// specSeenAt is when each pool was first seen with its current spec.
 	specSeenAt map[string]time.Time
 	dueSurveys map[string]dueSurvey
-	// waitingPods is the number of pods that wait for an address, by pool.
+	// waitingPods is the number of pods that wait for an address.
 	waitingPods map[string]int64
-	// poolsToRecreate holds the pools that are gone although their deletion was canceled, by name.
+	// poolsToRecreate holds the pools that are gone although their deletion was canceled.
 	poolsToRecreate map[string]*v2beta1.SpiderIPPool
 }
 
@@ -175,12 +172,12 @@ func (r *reconciler) enqueueAllPools() {
 	}
 }
 
-// endpointChanged queues the pools that have addresses of a SpiderEndpoint. The old version is nil for a new
-// SpiderEndpoint, and the new version is nil for a deleted one.
+// endpointChanged queues the pools that have addresses of a SpiderEndpoint. Either version may be nil.
 func (r *reconciler) endpointChanged(was, is *holder.Endpoint) {
 	if is != nil {
 		r.former.consider(r.Caches, is.Pools()...)
 	}
+	isSameAllocation := func(x, y holder.Evidence) bool { return x.Addr == y.Addr && x.Pool == y.Pool && x.PodUID == y.PodUID }
 	enqueue := r.enqueueAllocationChange
 	if was != nil && is != nil && slices.EqualFunc(was.Evidence, is.Evidence, isSameAllocation) {
 		enqueue = r.enqueue
@@ -190,13 +187,7 @@ func (r *reconciler) endpointChanged(was, is *holder.Endpoint) {
 	}
 }
 
-// isSameAllocation reports whether two pieces of evidence give the same entry in the same pool's status.
-func isSameAllocation(x, y holder.Evidence) bool {
-	return x.Addr == y.Addr && x.Pool == y.Pool && x.PodUID == y.PodUID
-}
-
-// poolsOfEndpoints returns the pools whose status may list an address of the endpoints, each pool once. It
-// skips nil endpoints.
+// poolsOfEndpoints returns, once each, the pools whose status may list an address of the endpoints, which may be nil.
 func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []string) {
 	for _, e := range endpoints {
 		if e == nil {
@@ -216,8 +207,7 @@ func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []st
 	return slices.Compact(pools)
 }
 
-// blockChanged queues the pools that have addresses in an IPBlock. The old version is nil for a new IPBlock,
-// and the new version is nil for a deleted IPBlock.
+// blockChanged queues the pools that have addresses in an IPBlock. Either version may be nil.
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	if was != nil && is != nil && was.Block.Equal(&is.Block) && was.Routed == is.Routed && (was.Err == nil) == (is.Err == nil) {
 		return
@@ -248,9 +238,8 @@ func hasLostPin(was, is *ipblock.Object, addrs *netipx.IPSet) bool {
 func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := r.addressesByPool[pool.Name]
-	notCached := p.addrs == nil && p.err == nil
-	if notCached || p.uid != pool.UID || p.generation != pool.Generation {
+	p, isCached := r.addressesByPool[pool.Name]
+	if !isCached || p.uid != pool.UID || p.generation != pool.Generation {
 		p = parsedPoolAddresses{uid: pool.UID, generation: pool.Generation}
 		p.addrs, p.err = pool.Spec.Addresses()
 		r.addressesByPool[pool.Name] = p
@@ -266,7 +255,9 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	pool, ok := r.Pools.Get(name)
 	if !ok {
 		r.Metrics.ForgetPool(name)
-		r.forgetWritePacer(name)
+		r.mu.Lock()
+		delete(r.writePacers, name)
+		r.mu.Unlock()
 		r.lastingEvents.Set(deletionTopic(name))
 		return false, r.recreatePoolIfKept(ctx, name)
 	}
@@ -348,8 +339,7 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	var nodeAddrs []v2beta1.Unusable
 	if invalid == nil {
 		nodeAddrs = r.addressesOnNodeInterfaces(addrs)
-		total := pool.Spec.PerNode.Count(addrs) - int64(len(nodeAddrs))
-		pool.Status.TotalIPCount = &total
+		pool.Status.TotalIPCount = new(pool.Spec.PerNode.Count(addrs) - int64(len(nodeAddrs)))
 	}
 	users := r.allocationsOf(pool)
 	text, err := v2beta1.EncodeAllocations(users)
@@ -359,8 +349,7 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	if text != nil && len(*text) > maxBytes {
 		text = nil
 	}
-	allocated := int64(len(users))
-	pool.Status.AllocatedIPs, pool.Status.AllocatedIPCount = text, &allocated
+	pool.Status.AllocatedIPs, pool.Status.AllocatedIPCount = text, new(int64(len(users)))
 	setUsableCondition(pool, nodeAddrs, invalid)
 	r.setSurveyedCondition(pool)
 	r.setScarceCondition(pool, addrs, invalid)

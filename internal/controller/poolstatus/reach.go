@@ -41,8 +41,7 @@ func (r *reconciler) setReachableCondition(pool *v2beta1.SpiderIPPool, addrs *ne
 	setCondition(pool, metav1.ConditionTrue, c)
 }
 
-// overlappingServiceCIDRs returns the service networks that overlap addrs. It takes the networks from the
-// status of the SpiderCoordinators.
+// overlappingServiceCIDRs returns the service networks in the status of the SpiderCoordinators that overlap addrs.
 func overlappingServiceCIDRs(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator) (cidrs []string) {
 	for _, sc := range coordinators {
 		for _, text := range sc.Status.ServiceCIDR {
@@ -61,7 +60,11 @@ func (r *reconciler) nodesApartFrom(addrs *netipx.IPSet) []string {
 	if !r.hasRoutedAddresses(addrs) {
 		return nil
 	}
-	return nodesOutsideNetworks(r.Nodes.All(), controllerNodeSubnets())
+	local, err := host.Addresses()
+	if err != nil {
+		return nil // Without the subnets of the controller's node, no node is reported as outside them.
+	}
+	return nodesOutsideNetworks(r.Nodes.All(), slices.DeleteFunc(local, func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() }))
 }
 
 // nodesOutsideNetworks returns the sorted names of the nodes that have an InternalIP outside all the given
@@ -84,34 +87,17 @@ func nodesOutsideNetworks(nodes []*corev1.Node, networks []netip.Prefix) (nodeNa
 	return nodeNames
 }
 
-// controllerNodeSubnets returns the subnets of the interfaces on the controller's node.
-func controllerNodeSubnets() []netip.Prefix {
-	all, err := host.Addresses()
-	if err != nil {
-		return nil // Without local networks, no node is reported as outside them.
-	}
-	return slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() })
-}
-
 // hasRoutedAddresses reports whether nodes have routes to addresses of a pool.
-func (r *reconciler) hasRoutedAddresses(addrs *netipx.IPSet) (routed bool) {
-	r.eachBlock(addrs, func(b *ipblock.Object) {
-		if !routed {
-			routed = b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix())
-		}
-	})
-	return routed
+func (r *reconciler) hasRoutedAddresses(addrs *netipx.IPSet) bool {
+	return slices.ContainsFunc(r.blocksOf(addrs), func(b *ipblock.Object) bool { return b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix()) })
 }
 
 // recordUnreachableEvent records an event when a pool's Reachable condition becomes False, or changes its reason.
 func (r *reconciler) recordUnreachableEvent(was, is *v2beta1.SpiderIPPool) {
 	before := meta.FindStatusCondition(was.Status.Conditions, v2beta1.ConditionReachable)
 	now := meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionReachable)
-	if now == nil || now.Status != metav1.ConditionFalse {
-		return
+	isUnreachable := now != nil && now.Status == metav1.ConditionFalse
+	if isUnreachable && (before == nil || before.Reason != now.Reason) {
+		r.Events.Event(reconcile.PoolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
 	}
-	if before != nil && before.Reason == now.Reason {
-		return
-	}
-	r.Events.Event(reconcile.PoolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
 }

@@ -76,11 +76,7 @@ func TestEachAddressOfAPoolHasOneState(t *testing.T) {
 			}
 			blocks = append(blocks, o)
 		}
-		u := newAddressUsageCounter(nil, setOf(t, &all), setOf(t, &usable), pods)
-		for _, b := range blocks {
-			u.countBlockAddresses(b)
-		}
-		if diff := cmp.Diff(want, u.PoolAddressCounts); diff != "" {
+		if diff := cmp.Diff(want, countUsage(nil, setOf(t, &all), setOf(t, &usable), pods, blocks)); diff != "" {
 			t.Fatalf("the pool's use (-want +got):\n%s", diff)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -28,8 +30,8 @@ type unreleasedAddressCounts struct {
 	mayBeAbandoned bool
 	// singlePods is the number of addresses whose pin lasts only as long as one pod.
 	singlePods int
-	// externalHosts has one message for each address that a host outside the cluster uses. The message names
-	// the address and the host.
+	// externalHosts has one message for each address that a host outside the cluster uses.
+
 	externalHosts []string
 }
 
@@ -44,37 +46,28 @@ func (r *reconciler) countUnreleasedAddresses(addrs *netipx.IPSet) unreleasedAdd
 			continue
 		}
 		for _, l := range b.Block.Leases {
+			node, exists := r.Nodes.Get(l.Node.Name) // The leases of a deleted Node end soon without a user's help.
 			for offset := range l.Addrs.Offsets() {
-				if addrs.Contains(b.Block.Addr(offset)) && !r.isNodeResponsive(l.Node.Name) {
+				if exists && !cluster.IsKubeletReporting(node) && addrs.Contains(b.Block.Addr(offset)) {
 					w.unresponsiveNodes[l.Node.Name]++
 				}
 			}
 		}
 		for _, p := range b.Block.Pins {
-			if h := p.Holder(); h.Kind == lease.HolderExternalHost && addrs.Contains(p.Addr) {
+			h := p.Holder()
+			switch e, ok := r.Endpoints.Get(h.Key()); {
+			case !addrs.Contains(p.Addr):
+			case h.Kind == lease.HolderExternalHost:
 				w.externalHosts = append(w.externalHosts, fmt.Sprintf("%s is used by %s", p.Addr, h))
-			} else if owner := r.ownerKeepingPinnedAddress(h); addrs.Contains(p.Addr) && owner != "" {
-				w.owners[owner]++
+			case ok && h.Kind == lease.HolderPodName && e.Record.EndsWith != (lease.Reference{}):
+				w.owners[e.Record.EndsWith.Kind+" "+h.Namespace+"/"+e.Record.EndsWith.Name]++
 				w.mayBeAbandoned = true
-			} else if addrs.Contains(p.Addr) {
-				e, ok := r.Endpoints.Get(h.Key())
+			default:
 				w.countPinnedAddress(h, ok && identity.RetentionAnnotationsOf(e).Since != "")
 			}
 		}
 	}
 	return w
-}
-
-// ownerKeepingPinnedAddress returns the kind and name of the object whose deletion releases the addresses
-// pinned to the pod name h. The pod's cached SpiderEndpoint names that object. The result is "" if there is
-// no such object.
-func (r *reconciler) ownerKeepingPinnedAddress(h lease.Holder) string {
-	if e, ok := r.Endpoints.Get(h.Key()); ok && h.Kind == lease.HolderPodName {
-		if owner := e.Record.EndsWith; owner != (lease.Reference{}) {
-			return owner.Kind + " " + h.Namespace + "/" + owner.Name
-		}
-	}
-	return ""
 }
 
 func (w *unreleasedAddressCounts) countPinnedAddress(h lease.Holder, retained bool) {
@@ -139,16 +132,9 @@ func summarizeCounts(counts map[string]int) (total int, text string) {
 	names := slices.SortedFunc(maps.Keys(counts), func(x, y string) int {
 		return cmp.Or(counts[y]-counts[x], strings.Compare(x, y))
 	})
-	var shown []string
 	for i, name := range names {
 		total += counts[name]
-		if i < maxListedHolders {
-			shown = append(shown, fmt.Sprintf("%s (%d)", name, counts[name]))
-		}
+		names[i] = fmt.Sprintf("%s (%d)", name, counts[name])
 	}
-	text = strings.Join(shown, ", ")
-	if more := len(names) - len(shown); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return total, text
+	return total, holder.JoinFirstNames(names, maxListedHolders)
 }
