@@ -1,13 +1,12 @@
 // Package multus renders each SpiderMultusConfig into a NetworkAttachmentDefinition ("definition" for short),
-// which Multus reads. render.go builds the CNI configuration, validate.go rejects configurations that cannot
-// work, options.go finds options of a bond that have no effect, and this file reconciles the objects.
+// which Multus reads. render.go builds the CNI configuration from the main plugins in plugins.go, validate.go rejects
+// configurations that cannot work, and this file reconciles the objects.
 package multus
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -16,37 +15,28 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
-	"k8s.io/client-go/tools/record"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const (
 	kindMultusConfig = "SpiderMultusConfig"
-	// indexByDefinitionName indexes SpiderMultusConfigs by the namespace/name of the NetworkAttachmentDefinition
-	// that they are rendered into.
+	// indexByDefinitionName indexes SpiderMultusConfigs by [definitionKey].
 	indexByDefinitionName = "definition"
-	// indexByOwnerUID indexes NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig that they were
-	// rendered from.
+	// indexByOwnerUID indexes definitions by the UID of their [owningMultusConfig].
 	indexByOwnerUID = "owner"
 )
 
 // reconciler maintains a NetworkAttachmentDefinition for each SpiderMultusConfig.
 type reconciler struct {
-	kube        *kube.Clients
-	kinds       *crds.Clients
-	configs     watch.Informer[*v2beta1.SpiderMultusConfig]
-	definitions *reconcile.Networks
-	queue       reconcile.Queue[string]
-	events      record.EventRecorder
-	log         *slog.Logger
-	// trustedNamespaces is a comma-separated list of namespaces. Only their SpiderMultusConfigs may make CNI
-	// plugins change the nodes themselves, see [CheckNamespaceMayChangeNodes].
-	trustedNamespaces string
+	reconcile.Term
+	Config
+	configs watch.Informer[*v2beta1.SpiderMultusConfig]
+	queue   reconcile.Queue[string]
 }
 
 // Config holds the settings of the duty.
@@ -57,35 +47,30 @@ type Config struct {
 
 // Duty keeps a NetworkAttachmentDefinition for each SpiderMultusConfig, once Multus' CRD is installed.
 func (conf Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
-	c := t.Cluster
 	r := &reconciler{
-		kube: c.Kube(), kinds: c.Kinds(),
-		configs: reconcile.NewSlimCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, stubLargeConfig, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
+		Term: t, Config: conf, queue: reconcile.NewQueue[string](ctx, "networks"),
+		configs: reconcile.NewSlimCache(t.Cluster.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, stubLargeConfig, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
 			indexByDefinitionName: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
 		}),
-		definitions: t.Networks,
-		queue:       reconcile.NewQueue[string](ctx, "networks"),
-		events:      t.Events, log: t.Log, trustedNamespaces: conf.TrustedNamespaces,
 	}
 	t.Networks.OnMissing = func(err error) {
 		t.Log.Info("there are no NetworkAttachmentDefinitions in this cluster: SpiderMultusConfigs are rendered once Multus is installed", "err", err)
 	}
 	watchConfigs := func(ctx context.Context) {
-		if watch.WaitForCacheSync(ctx, r.definitions) {
+		if watch.WaitForCacheSync(ctx, r.Networks) {
 			r.configs.RunWithContext(ctx)
 		}
 	}
 	return reconcile.Duty{
 		Feeds: []reconcile.Loop{watchConfigs},
-		Needs: []watch.Cache{r.configs, r.definitions},
+		Needs: []watch.Cache{r.configs, r.Networks},
 		Begin: r.addEventHandlers,
 		Work:  r.queue.Workers(1, t.Log, r.reconcile),
 	}
 }
 
-// addEventHandlers registers the handlers that queue a SpiderMultusConfig. They queue it when it changes, and
-// when its NetworkAttachmentDefinition is changed or deleted. They also queue it when another object may have
-// given up the name that its definition needs.
+// addEventHandlers queues a SpiderMultusConfig when it changes, when its definition is changed or deleted, and when
+// another object may have given up the name that its definition needs.
 func (r *reconciler) addEventHandlers() error {
 	configChanged := func(was, is *v2beta1.SpiderMultusConfig) {
 		r.queue.Add(is.Namespace + "/" + is.Name)
@@ -103,26 +88,23 @@ func (r *reconciler) addEventHandlers() error {
 		}
 	}
 	return errors.Join(
-		r.definitions.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByOwnerUID: ownerIndexKeys}),
+		r.Networks.AddTypedIndexers(cache.TypedIndexers[*reconcile.Network]{indexByOwnerUID: ownerIndexKeys}),
 		r.configs.On(configChanged, func(was *v2beta1.SpiderMultusConfig) { r.enqueueConfigsOfDefinition(definitionKey(was)) }),
-		r.definitions.On(func(was, is *reconcile.Network) { changed(was); changed(is) }, changed))
+		r.Networks.On(func(was, is *reconcile.Network) { changed(was); changed(is) }, changed))
 }
 
-// enqueueConfigsOfDefinition queues all SpiderMultusConfigs that render into the NetworkAttachmentDefinition
-// with this namespace/name.
+// enqueueConfigsOfDefinition queues all SpiderMultusConfigs with this [definitionKey].
 func (r *reconciler) enqueueConfigsOfDefinition(definition string) {
 	for _, smc := range r.configs.By(indexByDefinitionName, definition) {
 		r.queue.Add(smc.Namespace + "/" + smc.Name)
 	}
 }
 
-// definitionKey returns the namespace/name of the NetworkAttachmentDefinition that a SpiderMultusConfig
-// renders into.
+// definitionKey returns the namespace/name of the definition that a SpiderMultusConfig renders into.
 func definitionKey(smc *v2beta1.SpiderMultusConfig) string {
 	return smc.Namespace + "/" + smc.DefinitionName()
 }
 
-// ownerIndexKeys is the index function of [indexByOwnerUID]: it returns the UID of the owning SpiderMultusConfig.
 func ownerIndexKeys(nad *reconcile.Network) ([]string, error) {
 	if owner := owningMultusConfig(nad); owner != nil {
 		return []string{string(owner.UID)}, nil
@@ -147,10 +129,10 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	if !ok || smc.DeletionTimestamp != nil {
 		return false, nil
 	}
-	if smc, err = fetchIfStub(ctx, smc, r.kinds.MultusConfigs(smc.Namespace).Get); err != nil {
+	if smc, err = fetchIfStub(ctx, smc, r.Cluster.Kinds().MultusConfigs(smc.Namespace).Get); err != nil {
 		return false, err
 	}
-	if err := CheckNamespaceMayChangeNodes(smc, r.trustedNamespaces); err != nil {
+	if err := CheckNamespaceMayChangeNodes(smc, r.TrustedNamespaces); err != nil {
 		again, failed := r.deleteDefinitionsExcept(ctx, smc, "")
 		r.warnNotRendered(smc, fmt.Sprintf("is not rendered: %s", err))
 		return again, failed
@@ -160,10 +142,10 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 		r.warnNotRendered(smc, fmt.Sprintf("cannot be rendered: %s", err))
 		return false, nil
 	}
-	cached, exists := r.definitions.Get(smc.Namespace + "/" + want.Name)
+	cached, exists := r.Networks.Get(smc.Namespace + "/" + want.Name)
 	if !exists {
 		err = r.createDefinition(ctx, smc, want)
-	} else if nad, unread := fetchIfStub(ctx, &cached.NetworkAttachmentDefinition, r.kube.Networks(cached.Namespace).Get); unread != nil {
+	} else if nad, unread := fetchIfStub(ctx, &cached.NetworkAttachmentDefinition, r.Cluster.Kube().Networks(cached.Namespace).Get); unread != nil {
 		return false, unread
 	} else if reason := r.ownershipConflict(smc, want, nad); reason != "" {
 		r.warnNotRendered(smc, reason)
@@ -180,10 +162,10 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment) error {
 	nad := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: smc.Namespace, Name: want.Name}}
 	setRenderedFields(smc, want, nad)
-	if _, err := r.kube.Networks(smc.Namespace).Create(ctx, nad, metav1.CreateOptions{}); err != nil {
+	if _, err := r.Cluster.Kube().Networks(smc.Namespace).Create(ctx, nad, metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WrapIfWriteConflict(err))
 	}
-	r.log.Info("rendered", "network", smc.Namespace+"/"+want.Name)
+	r.Log.Info("rendered", "network", smc.Namespace+"/"+want.Name)
 	return nil
 }
 
@@ -222,21 +204,20 @@ func (r *reconciler) updateDefinition(ctx context.Context, smc *v2beta1.SpiderMu
 	if equality.Semantic.DeepEqual(nad, repaired) {
 		return nil
 	}
-	if _, err := r.kube.Networks(smc.Namespace).Update(ctx, repaired, metav1.UpdateOptions{}); err != nil {
+	if _, err := r.Cluster.Kube().Networks(smc.Namespace).Update(ctx, repaired, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("update NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WrapIfWriteConflict(err))
 	}
-	r.log.Info("rendered again", "network", smc.Namespace+"/"+want.Name)
+	r.Log.Info("rendered again", "network", smc.Namespace+"/"+want.Name)
 	return nil
 }
 
-// deleteDefinitionsExcept deletes the NetworkAttachmentDefinitions that the SpiderMultusConfig owns, except
-// for the one called name. An empty name deletes them all.
+// deleteDefinitionsExcept deletes the definitions that smc owns, except the one with the name, which may be empty.
 func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.SpiderMultusConfig, name string) (again bool, err error) {
-	for _, nad := range r.definitions.By(indexByOwnerUID, string(smc.UID)) {
+	for _, nad := range r.Networks.By(indexByOwnerUID, string(smc.UID)) {
 		if nad.Name == name || nad.Namespace != smc.Namespace {
 			continue
 		}
-		err := r.kube.Networks(nad.Namespace).Delete(ctx, nad.Name, metav1.DeleteOptions{
+		err := r.Cluster.Kube().Networks(nad.Namespace).Delete(ctx, nad.Name, metav1.DeleteOptions{
 			Preconditions: &metav1.Preconditions{UID: &nad.UID, ResourceVersion: &nad.ResourceVersion},
 		})
 		if apierrors.IsNotFound(err) {
@@ -245,7 +226,7 @@ func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.S
 		if err != nil {
 			return true, fmt.Errorf("delete NetworkAttachmentDefinition %s/%s: %w", nad.Namespace, nad.Name, reconcile.WrapIfWriteConflict(err))
 		}
-		r.log.Info("removed: nothing is rendered under this name any more", "network", nad.Namespace+"/"+nad.Name)
+		r.Log.Info("removed: nothing is rendered under this name any more", "network", nad.Namespace+"/"+nad.Name)
 	}
 	return false, nil
 }
@@ -256,10 +237,7 @@ func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAtta
 	applied, ok := nad.Annotations[corev1.LastAppliedConfigAnnotation]
 	nad.Annotations = maps.Clone(want.Annotations)
 	if ok { // A user has applied the definition with kubectl.
-		if nad.Annotations == nil {
-			nad.Annotations = make(map[string]string)
-		}
-		nad.Annotations[corev1.LastAppliedConfigAnnotation] = applied
+		metav1.SetMetaDataAnnotation(&nad.ObjectMeta, corev1.LastAppliedConfigAnnotation, applied)
 	}
 	metav1.SetMetaDataLabel(&nad.ObjectMeta, v2beta1.LabelRendered, "true")
 	nad.OwnerReferences = []metav1.OwnerReference{
@@ -271,8 +249,35 @@ func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAtta
 // warnNotRendered records a warning event that says why a SpiderMultusConfig cannot be rendered. There is no
 // retry: only a change of the object helps, and a change queues it again.
 func (r *reconciler) warnNotRendered(smc *v2beta1.SpiderMultusConfig, message string) {
-	r.log.Warn("cannot render a network", "network", smc.Namespace+"/"+smc.Name, "reason", message)
-	r.events.Event(&corev1.ObjectReference{
+	r.Log.Warn("cannot render a network", "network", smc.Namespace+"/"+smc.Name, "reason", message)
+	r.Events.Event(&corev1.ObjectReference{
 		APIVersion: v2beta1.GroupVersion().String(), Kind: kindMultusConfig, Namespace: smc.Namespace, Name: smc.Name, UID: smc.UID,
 	}, corev1.EventTypeWarning, "NotRendered", message)
+}
+
+// A SpiderMultusConfig and its definition are compared as a whole, so they have no smaller decoded form. The caches
+// keep only a stub of a large object, with the fields that they are indexed by. A stub has no generation.
+// [reconcile.Network] is the cached form of a definition.
+
+func stubLargeConfig(smc *v2beta1.SpiderMultusConfig) {
+	if bounded.Size(smc) > bounded.CachedBytes {
+		name := bounded.Name(smc.DefinitionName())
+		*smc = v2beta1.SpiderMultusConfig{ObjectMeta: bounded.Meta(&smc.ObjectMeta)}
+		smc.Generation, smc.Annotations = 0, map[string]string{v2beta1.AnnotationDefinitionName: name}
+	}
+}
+
+// fetchIfStub returns the whole object for a cached one.
+func fetchIfStub[T metav1.Object](ctx context.Context, cached T, get func(context.Context, string, metav1.GetOptions) (T, error)) (T, error) {
+	if cached.GetGeneration() != 0 {
+		return cached, nil
+	}
+	whole, err := get(ctx, cached.GetName(), metav1.GetOptions{})
+	if err == nil && whole.GetResourceVersion() != cached.GetResourceVersion() {
+		err = lease.ErrConflict
+	}
+	if err != nil {
+		return cached, fmt.Errorf("read network %s/%s: %w", cached.GetNamespace(), cached.GetName(), reconcile.WrapIfWriteConflict(err))
+	}
+	return whole, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/containernetworking/cni/pkg/utils"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/validation"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
@@ -70,10 +71,7 @@ func Render(smc *v2beta1.SpiderMultusConfig) (RenderedNetworkAttachment, error) 
 		return RenderedNetworkAttachment{}, err
 	}
 	if resource != "" {
-		if d.Annotations == nil {
-			d.Annotations = make(map[string]string)
-		}
-		d.Annotations[annotationResourceName] = resource
+		d.Annotations = labels.Merge(d.Annotations, labels.Set{annotationResourceName: resource})
 	}
 	if smc.Spec.SinglePlugin {
 		d.Config, err = renderSinglePlugin(list, plugins)
@@ -162,7 +160,7 @@ func checkCustomConfig(config string) error {
 	return nil
 }
 
-// cniConfigList is a CNI network configuration list (CNI spec, section 1). In this and the following structs,
+// cniConfigList is a CNI network configuration list (CNI spec, section 1). In this and the plugins' structs,
 // the order of the fields sets the order of the rendered JSON keys.
 type cniConfigList struct {
 	CNIVersion         string `json:"cniVersion"`
@@ -192,7 +190,7 @@ func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource s
 	}
 	plugins = addLinkChecks(spec, plugins)
 	if spec.SRIOV != nil && spec.SRIOV.RdmaIsolation {
-		plugins = append(plugins, typeOnlyPlugin{Type: "rdma"})
+		plugins = append(plugins, chainedPlugin{Type: "rdma"})
 	}
 	for i, text := range spec.ChainCNIJSONData {
 		var conf struct{ Type string }
@@ -205,7 +203,7 @@ func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource s
 		plugins = append(plugins, buildCoordinatorConf(spec.Coordinator))
 	}
 	if spec.SRIOV != nil && spec.SRIOV.MTU > 0 {
-		plugins = append(plugins, tuningPlugin{Type: "tuning", MTU: spec.SRIOV.MTU})
+		plugins = append(plugins, chainedPlugin{Type: "tuning", MTU: spec.SRIOV.MTU})
 	}
 	return plugins, resource, nil
 }
@@ -213,82 +211,18 @@ func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource s
 // hasCoordinator reports whether a network's plugins include the coordinator. A bridge network has none: that plugin
 // moves the interface's routes out of the main table, where KubeVirt needs them.
 func hasCoordinator(spec *v2beta1.MultusConfigSpec) bool {
-	wantsCoordinator := spec.EnableCoordinator == nil || *spec.EnableCoordinator
-	return wantsCoordinator && spec.Bridge == nil && !spec.SinglePlugin
+	return isOnByDefault(spec.EnableCoordinator) && spec.Bridge == nil && !spec.SinglePlugin
 }
 
-type typeOnlyPlugin struct {
+// chainedPlugin is the configuration of the plugins rdma and tuning.
+type chainedPlugin struct {
 	Type string `json:"type"`
+	MTU  int32  `json:"mtu,omitempty"`
 }
 
-type tuningPlugin struct {
-	Type string `json:"type"`
-	MTU  int32  `json:"mtu"`
-}
-
-// pluginsForCNIType returns the configuration of the main plugin for spec.cniType, preceded by ifacer if the
-// node's interface has to be prepared.
-func pluginsForCNIType(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
-	switch spec.CNIType {
-	case v2beta1.CNITypeMacvlan:
-		plugins, err = macvlanPlugins(spec)
-	case v2beta1.CNITypeIPvlan:
-		plugins, err = ipvlanPlugins(spec)
-	case v2beta1.CNITypeVlan:
-		plugins, err = vlanPlugins(spec)
-	case v2beta1.CNITypeBridge:
-		plugins, err = bridgePlugins(spec)
-	case v2beta1.CNITypeSRIOV:
-		return []any{buildSRIOVPlugin(spec)}, spec.SRIOV.ResourceName, checkSRIOV(spec.SRIOV)
-	case v2beta1.CNITypeIBSRIOV:
-		return []any{buildIBSRIOVPlugin(spec)}, spec.IBSRIOV.ResourceName, checkResourceName("ibsriov", spec.IBSRIOV.ResourceName)
-	case v2beta1.CNITypeIPoIB:
-		plugins = []any{ipoibPlugin{Type: "ipoib", Master: spec.IPoIB.Master, IPAM: buildIPAMConf(spec, spec.IPoIB.IPPools)}}
-		err = checkMasterInterfaceName("spec.ipoib.master", spec.IPoIB.Master, "ib0")
-	case v2beta1.CNITypeOVS:
-		if spec.OVS.DeviceID != "" {
-			resource = "ovs-cni.network.kubevirt.io/" + spec.OVS.Bridge
-		}
-		plugins, err = []any{buildOVSPlugin(spec)}, checkOVS(spec.OVS)
-	case CNITypeOfClouds:
-		err = fmt.Errorf("spec.cniType %s needs a cloud provider, and Holdfast works with none: use another type", spec.CNIType)
-	default:
-		err = fmt.Errorf("spec.cniType %q is not known: use macvlan, ipvlan, vlan, sriov, ib-sriov, ipoib, ovs, bridge or custom", spec.CNIType)
-	}
-	return plugins, resource, err
-}
-
-// checkSpecMatchesCNIType rejects a spec that lacks the section for its cniType, such as spec.macvlan, or
-// that has the section of another type.
-func checkSpecMatchesCNIType(spec *v2beta1.MultusConfigSpec) error {
-	for _, b := range []struct {
-		name, cniType string
-		set           bool
-	}{
-		{"macvlan", v2beta1.CNITypeMacvlan, spec.Macvlan != nil},
-		{"ipvlan", v2beta1.CNITypeIPvlan, spec.IPvlan != nil},
-		{"vlan", v2beta1.CNITypeVlan, spec.Vlan != nil},
-		{"sriov", v2beta1.CNITypeSRIOV, spec.SRIOV != nil},
-		{"ibsriov", v2beta1.CNITypeIBSRIOV, spec.IBSRIOV != nil},
-		{"ipoib", v2beta1.CNITypeIPoIB, spec.IPoIB != nil},
-		{"ovs", v2beta1.CNITypeOVS, spec.OVS != nil},
-		{"bridge", v2beta1.CNITypeBridge, spec.Bridge != nil},
-		{"customCNI", v2beta1.CNITypeCustom, spec.CustomCNI != ""},
-	} {
-		switch own := cmp.Or(spec.CNIType, v2beta1.CNITypeCustom) == b.cniType; {
-		case own && !b.set && !isCustomNetwork(spec):
-			// A custom network needs no section: its configuration may be in files on the nodes.
-			return fmt.Errorf("spec.%s is missing: a network of type %s needs it", b.name, b.cniType)
-		case !own && b.set:
-			return fmt.Errorf("spec.%s does not belong to a network of type %s: remove it or change spec.cniType", b.name, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
-		}
-	}
-	return nil
-}
-
-// hasIPAM reports whether a network's interfaces get addresses. As in Spiderpool, spec.ipam.enabled takes precedence
+// HasIPAM reports whether a network's interfaces get addresses. As in Spiderpool, spec.ipam.enabled takes precedence
 // over spec.disableIPAM.
-func hasIPAM(spec *v2beta1.MultusConfigSpec) bool {
+func HasIPAM(spec *v2beta1.MultusConfigSpec) bool {
 	if spec.IPAM != nil && spec.IPAM.Enabled != nil {
 		return *spec.IPAM.Enabled
 	}
@@ -307,7 +241,7 @@ type ipamConf struct {
 // buildIPAMConf returns the ipam section of a plugin's configuration. It returns nil, which omits the
 // section, for a network without an IPAM.
 func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) *ipamConf {
-	if !hasIPAM(spec) {
+	if !HasIPAM(spec) {
 		return nil
 	}
 	conf := &ipamConf{Type: "spiderpool"}
@@ -345,196 +279,31 @@ type coordinatorConf struct {
 // so it is usually omitted too. It is kept if podCIDRType is set, which shows that the network has its own
 // settings.
 func buildCoordinatorConf(spec *v2beta1.CoordinatorSpec) coordinatorConf {
-	conf := coordinatorConf{TunePodRoutes: true, Mode: "auto", Type: "coordinator", Capabilities: map[string]bool{"portMappings": true}}
-	if spec == nil {
-		return conf
+	spec = cmp.Or(spec, &v2beta1.CoordinatorSpec{})
+	conf := coordinatorConf{
+		Type: "coordinator", Mode: cmp.Or(spec.Mode, "auto"), Capabilities: map[string]bool{"portMappings": true},
+		TxQueueLen: valueOrZero(spec.TxQueueLen), TunePodRoutes: isOnByDefault(spec.TunePodRoutes),
+		PodDefaultRouteNIC: spec.PodDefaultRouteNIC, PodMACPrefix: spec.PodMACPrefix, PolicyRoutes: spec.PolicyRoutes,
+		VethLinkAddress: spec.VethLinkAddress, VethMTU: spec.VethMTU,
 	}
-	if spec.Mode != "" {
-		conf.Mode = spec.Mode
-	}
-	if spec.TxQueueLen != nil {
-		conf.TxQueueLen = *spec.TxQueueLen
-	}
-	if spec.TunePodRoutes != nil {
-		conf.TunePodRoutes = *spec.TunePodRoutes
-	}
-	filterIsSet := spec.PodRPFilter != nil && *spec.PodRPFilter != 0
-	if spec.PodCIDRType != "" || filterIsSet {
+	if spec.PodCIDRType != "" || valueOrZero(spec.PodRPFilter) != 0 {
 		conf.PodRPFilter = spec.PodRPFilter
 	}
-	conf.PodDefaultRouteNIC = spec.PodDefaultRouteNIC
-	conf.PodMACPrefix = spec.PodMACPrefix
-	conf.HijackCIDR = addressesToPrefixes(spec.HijackCIDR)
-	conf.PolicyRoutes = spec.PolicyRoutes
-	conf.VethLinkAddress = spec.VethLinkAddress
-	conf.VethMTU = spec.VethMTU
+	for _, text := range spec.HijackCIDR {
+		if addr, err := netip.ParseAddr(text); err == nil { // A bare address becomes a /32 or /128.
+			text = netip.PrefixFrom(addr, addr.BitLen()).String()
+		}
+		conf.HijackCIDR = append(conf.HijackCIDR, text)
+	}
 	return conf
 }
 
-// addressesToPrefixes converts each bare address in texts to a /32 or /128 prefix, and keeps the other
-// elements.
-func addressesToPrefixes(texts []string) []string {
-	var all []string
-	for _, text := range texts {
-		if addr, err := netip.ParseAddr(text); err == nil {
-			text = netip.PrefixFrom(addr, addr.BitLen()).String()
-		}
-		all = append(all, text)
-	}
-	return all
-}
-
-type ifacerPlugin struct {
-	VlanID     int32     `json:"vlanID,omitempty"`
-	Type       string    `json:"type"`
-	Interfaces []string  `json:"interfaces"`
-	Bond       *bondConf `json:"bond,omitempty"`
-	// MainPlugin is a copy of the main plugin's configuration. It makes ifacer check that plugin's link.
-	MainPlugin any `json:"mainPlugin,omitempty"`
-}
-
-type bondConf struct {
-	Name    string `json:"name"`
-	Mode    int32  `json:"mode"`
-	Options string `json:"options"`
-}
-
-// buildIfacerPlugin returns the configuration of the ifacer plugin, which creates the bond and, if vlanID is
-// not 0, the VLAN interface on the node. master is the interface that the main plugin attaches to. A network
-// with one master and no VLAN needs no ifacer.
-func buildIfacerPlugin(section string, sub *v2beta1.SubInterface, vlanID int32) (plugins []any, master string, err error) {
-	if err := checkSubInterface(section, sub); err != nil {
-		return nil, "", err
-	}
-	p := ifacerPlugin{VlanID: vlanID, Type: "ifacer", Interfaces: sub.Master}
-	master = sub.Master[0]
-	if len(sub.Master) > 1 {
-		p.Bond = &bondConf{Name: sub.Bond.Name, Mode: sub.Bond.Mode, Options: sub.Bond.Options}
-		master = sub.Bond.Name
-	}
-	if vlanID == 0 && p.Bond == nil {
-		return nil, master, nil
-	}
-	if vlanID > 0 {
-		master = fmt.Sprintf("%s.%d", master, vlanID)
-	}
-	return []any{p}, master, checkIfacerConfig(section, p)
-}
-
-func valueOrZero(id *int32) int32 {
-	if id == nil {
+func valueOrZero[T int32 | int64](n *T) T {
+	if n == nil {
 		return 0
 	}
-	return *id
+	return *n
 }
 
-type macvlanPlugin struct {
-	Type   string    `json:"type"`
-	Master string    `json:"master"`
-	Mode   string    `json:"mode,omitempty"`
-	MTU    int32     `json:"mtu"`
-	IPAM   *ipamConf `json:"ipam,omitempty"`
-	// MasterIsCreated is read by Holdfast's IPAM. It is set if ifacer creates the master, which may then be missing.
-	MasterIsCreated bool `json:"masterIsCreated,omitempty"`
-}
-
-func macvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := buildIfacerPlugin("macvlan", spec.Macvlan, valueOrZero(spec.Macvlan.VlanID))
-	return append(plugins, macvlanPlugin{
-		Type: "macvlan", Master: master, Mode: "bridge", MTU: spec.Macvlan.MTU, IPAM: buildIPAMConf(spec, spec.Macvlan.IPPools),
-		MasterIsCreated: len(plugins) > 0,
-	}), err
-}
-
-func ipvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := buildIfacerPlugin("ipvlan", spec.IPvlan, valueOrZero(spec.IPvlan.VlanID))
-	return append(plugins, macvlanPlugin{
-		Type: "ipvlan", Master: master, MTU: spec.IPvlan.MTU, IPAM: buildIPAMConf(spec, spec.IPvlan.IPPools),
-		MasterIsCreated: len(plugins) > 0,
-	}), cmp.Or(err, checkIPvlanHasIPAM(spec))
-}
-
-type vlanPlugin struct {
-	Type     string    `json:"type"`
-	Master   string    `json:"master"`
-	VlanMode string    `json:"vlanMode"`
-	VlanID   *int32    `json:"vlanId,omitempty"`
-	MTU      int32     `json:"mtu"`
-	IPAM     *ipamConf `json:"ipam,omitempty"`
-}
-
-// vlanPlugins returns the plugin configurations of a vlan network. It needs ifacer only for a bond, because
-// the vlan plugin creates the VLAN interface itself.
-func vlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := buildIfacerPlugin("vlan", &spec.Vlan.SubInterface, 0)
-	p := vlanPlugin{
-		Type: "vlan", Master: master, VlanMode: spec.Vlan.VlanMode, MTU: spec.Vlan.MTU, IPAM: buildIPAMConf(spec, spec.Vlan.IPPools),
-	}
-	if p.VlanMode != "auto" {
-		id := valueOrZero(spec.Vlan.VlanID)
-		p.VlanMode, p.VlanID = "manual", &id
-	}
-	return append(plugins, p), err
-}
-
-type sriovPlugin struct {
-	Vlan      int32     `json:"vlan"`
-	MinTxRate int32     `json:"min_tx_rate"`
-	MaxTxRate int32     `json:"max_tx_rate"`
-	Type      string    `json:"type"`
-	IPAM      *ipamConf `json:"ipam,omitempty"`
-}
-
-func buildSRIOVPlugin(spec *v2beta1.MultusConfigSpec) sriovPlugin {
-	return sriovPlugin{
-		Vlan: valueOrZero(spec.SRIOV.VlanID), MinTxRate: spec.SRIOV.MinTxRateMbps, MaxTxRate: spec.SRIOV.MaxTxRateMbps,
-		Type: "sriov", IPAM: buildIPAMConf(spec, spec.SRIOV.IPPools),
-	}
-}
-
-type ibsriovPlugin struct {
-	Type          string    `json:"type"`
-	Pkey          string    `json:"pkey"`
-	LinkState     string    `json:"link_state"`
-	RdmaIsolation bool      `json:"rdmaIsolation"`
-	IBKubernetes  bool      `json:"ibKubernetesEnabled"`
-	IPAM          *ipamConf `json:"ipam,omitempty"`
-}
-
-func buildIBSRIOVPlugin(spec *v2beta1.MultusConfigSpec) ibsriovPlugin {
-	p := ibsriovPlugin{
-		Type: "ib-sriov", Pkey: spec.IBSRIOV.Pkey, LinkState: spec.IBSRIOV.LinkState, RdmaIsolation: true,
-		IBKubernetes: spec.IBSRIOV.EnableIbKubernetes, IPAM: buildIPAMConf(spec, spec.IBSRIOV.IPPools),
-	}
-	if p.LinkState == "" {
-		p.LinkState = "enable"
-	}
-	if isolate := spec.IBSRIOV.RdmaIsolation; isolate != nil {
-		p.RdmaIsolation = *isolate
-	}
-	return p
-}
-
-type ipoibPlugin struct {
-	Type   string    `json:"type"`
-	Master string    `json:"master"`
-	IPAM   *ipamConf `json:"ipam,omitempty"`
-}
-
-type ovsPlugin struct {
-	Vlan     int32               `json:"vlan"`
-	Type     string              `json:"type"`
-	Bridge   string              `json:"bridge"`
-	DeviceID string              `json:"deviceID,omitempty"`
-	IPAM     *ipamConf           `json:"ipam,omitempty"`
-	Trunk    []v2beta1.VLANRange `json:"trunk,omitempty"`
-	// LocalBridge is read by Holdfast's plugins, and allows a bridge without an uplink.
-	LocalBridge bool `json:"localBridge,omitempty"`
-}
-
-func buildOVSPlugin(spec *v2beta1.MultusConfigSpec) ovsPlugin {
-	return ovsPlugin{
-		Vlan: valueOrZero(spec.OVS.Vlan), Type: "ovs", Bridge: spec.OVS.Bridge, DeviceID: spec.OVS.DeviceID,
-		IPAM: buildIPAMConf(spec, spec.OVS.IPPools), Trunk: spec.OVS.Trunk, LocalBridge: spec.OVS.Local,
-	}
-}
+// isOnByDefault returns the value of a setting that is true unless it is set to false.
+func isOnByDefault(setting *bool) bool { return setting == nil || *setting }

@@ -1,6 +1,7 @@
 package multus
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -70,10 +71,7 @@ func checkSubInterface(section string, sub *v2beta1.SubInterface) error {
 	if len(sub.Master) > 1 && !hasBond {
 		return fmt.Errorf("%smaster names several interfaces: name in %sbond the bond they make", field, field)
 	}
-	if err := checkVLAN(field+"vlanID", sub.VlanID); err != nil {
-		return err
-	}
-	return checkMTU(field+"mtu", sub.MTU)
+	return cmp.Or(checkVLAN(field+"vlanID", sub.VlanID), checkMTU(field+"mtu", sub.MTU))
 }
 
 // checkIfacerConfig rejects a configuration that the ifacer plugin would reject for every pod.
@@ -90,7 +88,7 @@ func checkIfacerConfig(section string, p ifacerPlugin) error {
 
 // checkIPvlanHasIPAM rejects an ipvlan network without addresses. Of all main plugins, only ipvlan insists on an IPAM.
 func checkIPvlanHasIPAM(spec *v2beta1.MultusConfigSpec) error {
-	if hasIPAM(spec) {
+	if HasIPAM(spec) {
 		return nil
 	}
 	setting := "spec.disableIPAM is true"
@@ -101,10 +99,7 @@ func checkIPvlanHasIPAM(spec *v2beta1.MultusConfigSpec) error {
 }
 
 func checkSRIOV(spec *v2beta1.SRIOVNetwork) error {
-	if err := checkResourceName("sriov", spec.ResourceName); err != nil {
-		return err
-	}
-	if err := checkVLAN("spec.sriov.vlanID", spec.VlanID); err != nil {
+	if err := cmp.Or(checkResourceName("sriov", spec.ResourceName), checkVLAN("spec.sriov.vlanID", spec.VlanID)); err != nil {
 		return err
 	}
 	if spec.MinTxRateMbps < 0 || spec.MaxTxRateMbps < 0 {
@@ -125,15 +120,70 @@ func checkOVS(spec *v2beta1.OVSNetwork) error {
 	}
 	for i, trunk := range spec.Trunk {
 		for _, id := range []*int64{trunk.MinID, trunk.MaxID, trunk.ID} {
-			if id == nil {
-				continue
-			}
-			if *id < 0 || *id > maxVLANID {
+			if id != nil && (*id < 0 || *id > maxVLANID) {
 				return fmt.Errorf("spec.ovs.trunk[%d] has VLAN %d: use VLANs up to %d", i, *id, maxVLANID)
 			}
 		}
 		if trunk.MinID != nil && trunk.MaxID != nil && *trunk.MinID > *trunk.MaxID {
 			return fmt.Errorf("spec.ovs.trunk[%d].minID is %d, above maxID %d: lower it", i, *trunk.MinID, *trunk.MaxID)
+		}
+	}
+	return nil
+}
+
+// BondOptionFaults returns an error for each option of a network's bond that the kernel would refuse, change or ignore.
+// Each begins with the field. [Render] accepts such options, so that a stored network keeps its definition.
+func BondOptionFaults(smc *v2beta1.SpiderMultusConfig) (errs []error) {
+	sub := SubInterfaceOf(&smc.Spec)
+	if sub == nil || sub.Bond == nil {
+		return nil
+	}
+	conf, err := json.Marshal(ifacerPlugin{Interfaces: sub.Master, Bond: &bondConf{Name: sub.Bond.Name, Mode: sub.Bond.Mode, Options: sub.Bond.Options}})
+	if err != nil {
+		return []error{err}
+	}
+	for _, err := range ifacer.BondOptionFaults(conf) {
+		if fault, ok := errors.AsType[*types.Error](err); ok {
+			errs = append(errs, fmt.Errorf("spec.%s.%s: %s", smc.Spec.CNIType, fault.Msg, fault.Details))
+		}
+	}
+	return errs
+}
+
+// SubInterfaceOf returns the section macvlan, ipvlan or vlan of a network, or nil.
+func SubInterfaceOf(spec *v2beta1.MultusConfigSpec) *v2beta1.SubInterface {
+	switch {
+	case spec.Vlan != nil:
+		return &spec.Vlan.SubInterface
+	case spec.Macvlan != nil:
+		return spec.Macvlan
+	}
+	return spec.IPvlan
+}
+
+// checkSpecMatchesCNIType rejects a spec that lacks the section for its cniType, such as spec.macvlan, or
+// that has the section of another type.
+func checkSpecMatchesCNIType(spec *v2beta1.MultusConfigSpec) error {
+	for _, b := range []struct {
+		name, cniType string
+		set           bool
+	}{
+		{"macvlan", v2beta1.CNITypeMacvlan, spec.Macvlan != nil},
+		{"ipvlan", v2beta1.CNITypeIPvlan, spec.IPvlan != nil},
+		{"vlan", v2beta1.CNITypeVlan, spec.Vlan != nil},
+		{"sriov", v2beta1.CNITypeSRIOV, spec.SRIOV != nil},
+		{"ibsriov", v2beta1.CNITypeIBSRIOV, spec.IBSRIOV != nil},
+		{"ipoib", v2beta1.CNITypeIPoIB, spec.IPoIB != nil},
+		{"ovs", v2beta1.CNITypeOVS, spec.OVS != nil},
+		{"bridge", v2beta1.CNITypeBridge, spec.Bridge != nil},
+		{"customCNI", v2beta1.CNITypeCustom, spec.CustomCNI != ""},
+	} {
+		switch own := cmp.Or(spec.CNIType, v2beta1.CNITypeCustom) == b.cniType; {
+		case own && !b.set && !isCustomNetwork(spec):
+			// A custom network needs no section: its configuration may be in files on the nodes.
+			return fmt.Errorf("spec.%s is missing: a network of type %s needs it", b.name, b.cniType)
+		case !own && b.set:
+			return fmt.Errorf("spec.%s does not belong to a network of type %s: remove it or change spec.cniType", b.name, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
 		}
 	}
 	return nil
