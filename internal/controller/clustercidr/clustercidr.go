@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -43,11 +41,8 @@ const (
 
 // reconciler maintains the status of SpiderCoordinators.
 type reconciler struct {
-	client   *crds.Coordinators
-	informer watch.Informer[*v2beta1.SpiderCoordinator]
-	sources  cidrSources
-	queue    reconcile.Queue[string]
-	log      *slog.Logger
+	reconcile.Term
+	sources cidrSources
 
 	// lookup caches the pod and service CIDRs that were last found. failingSince is when reads of these CIDRs
 	// began to fail. The queue has one worker, so these fields need no lock.
@@ -65,23 +60,18 @@ type Config struct {
 
 // Duty maintains the status of SpiderCoordinators.
 func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
-	r := &reconciler{
-		client:   t.Cluster.Kinds().Coordinators(),
-		informer: t.Coordinators,
-		sources:  cidrSources{kube: t.Cluster.Kube(), ciliumConfig: cmp.Or(c.CiliumConfigMap, defaultCiliumConfigMapName)},
-		queue:    reconcile.NewQueue[string](ctx, "coordinators"),
-		log:      t.Log,
-	}
-	changed := func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(queueKeyWriteStatus) }
+	r := &reconciler{Term: t, sources: cidrSources{kube: t.Cluster.Kube(), ciliumConfig: cmp.Or(c.CiliumConfigMap, defaultCiliumConfigMapName)}}
+	queue := reconcile.NewQueue[string](ctx, "coordinators")
+	changed := func(_, _ *v2beta1.SpiderCoordinator) { queue.Add(queueKeyWriteStatus) }
 	refresh := func(ctx context.Context) {
 		for clock.Sleep(ctx, cmp.Or(c.RefreshInterval, defaultRefreshInterval), nil) {
-			r.queue.Add(queueKeyRefreshCIDRs)
+			queue.Add(queueKeyRefreshCIDRs)
 		}
 	}
 	return reconcile.Duty{
-		Needs: []watch.Cache{r.informer},
-		Begin: func() error { return r.informer.On(changed, nil) },
-		Work:  append(r.queue.Workers(1, t.Log, r.reconcile), refresh),
+		Needs: []watch.Cache{r.Coordinators},
+		Begin: func() error { return r.Coordinators.On(changed, nil) },
+		Work:  append(queue.Workers(1, t.Log, r.reconcile), refresh),
 	}
 }
 
@@ -91,7 +81,7 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 		r.lookup = newCachingCIDRFinder(r.sources)
 	}
 	var failed []error
-	for _, sc := range r.informer.All() {
+	for _, sc := range r.Coordinators.All() {
 		if sc.DeletionTimestamp != nil {
 			failed = append(failed, r.removeFinalizer(ctx, sc))
 			continue
@@ -112,13 +102,12 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 // returns a status that reports the error.
 func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordinator) (v2beta1.CoordinatorStatus, error) {
 	pods, services, err := r.lookup.findPodAndServiceCIDRs(ctx, sc.Spec.PodCIDRType)
-	var undetermined *undeterminedCIDRError
-	switch {
+	switch undetermined, isFinal := errors.AsType[*undeterminedCIDRError](err); {
 	case err == nil:
 		return v2beta1.CoordinatorStatus{
 			Phase: v2beta1.CoordinatorSynced, OverlayPodCIDR: formatNetworks(pods), ServiceCIDR: formatNetworks(services),
 		}, nil
-	case errors.As(err, &undetermined):
+	case isFinal:
 		return v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorNotReady, Reason: undetermined.reason}, nil
 	}
 	if r.failingSince.IsZero() {
@@ -132,8 +121,7 @@ func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordi
 	}, nil
 }
 
-// resetFailureTimerIfReadsSucceeded runs at the end of each reconcile. It resets failingSince, the start of a
-// series of failed reads, if no read has failed in this reconcile.
+// resetFailureTimerIfReadsSucceeded ends a series of failed reads, if no read has failed since its last call.
 func (r *reconciler) resetFailureTimerIfReadsSucceeded() {
 	if !r.lookup.readFailed {
 		r.failingSince = time.Time{}
@@ -147,10 +135,10 @@ func (r *reconciler) updateStatus(ctx context.Context, sc *v2beta1.SpiderCoordin
 	}
 	next := sc.DeepCopy()
 	next.Status = status
-	if _, err := r.client.UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
+	if _, err := r.Cluster.Kinds().Coordinators().UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the status of SpiderCoordinator %s: %w", sc.Name, reconcile.WrapIfWriteConflict(err))
 	}
-	r.log.Info("status written", "coordinator", sc.Name, "phase", status.Phase, "reason", status.Reason)
+	r.Log.Info("status written", "coordinator", sc.Name, "phase", status.Phase, "reason", status.Reason)
 	return nil
 }
 
@@ -162,7 +150,7 @@ func (r *reconciler) removeFinalizer(ctx context.Context, sc *v2beta1.SpiderCoor
 		return nil
 	}
 	left := slices.DeleteFunc(slices.Clone(sc.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	if _, err := kube.PatchField(ctx, r.client, sc, "metadata.finalizers", left); err != nil && !errors.Is(reconcile.WrapIfWriteConflict(err), lease.ErrConflict) {
+	if _, err := kube.PatchField(ctx, r.Cluster.Kinds().Coordinators(), sc, "metadata.finalizers", left); err != nil && !errors.Is(reconcile.WrapIfWriteConflict(err), lease.ErrConflict) {
 		return fmt.Errorf("remove the finalizer of SpiderCoordinator %s: %w", sc.Name, err)
 	}
 	return nil // After a conflict, a watch event triggers the retry.

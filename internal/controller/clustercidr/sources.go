@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -28,8 +29,7 @@ const (
 	flannelConfigMapName       = "kube-flannel-cfg"
 )
 
-// These constants select which CIDRs to read from an object that records both kinds: the pod CIDRs or the
-// service CIDRs.
+// These constants select which CIDRs to read from an object that records both kinds.
 const (
 	selectPodCIDRs     = "pods"
 	selectServiceCIDRs = "services"
@@ -133,48 +133,18 @@ func flagValue(pod *corev1.Pod, flag string) (value string) {
 // crd.projectcalico.org, and then projectcalico.org/v3, which some clusters store directly. Disabled pools
 // are included, because they may still have pods.
 func (s cidrSources) calicoSource() cidrSource {
-	return cidrSource{"Calico's IPPools", func(ctx context.Context) ([]netip.Prefix, error) {
-		var all []netip.Prefix
-		for _, path := range []string{"/apis/crd.projectcalico.org/v1/ippools", "/apis/projectcalico.org/v3/ippools"} {
-			var list struct {
-				Items []struct {
-					Metadata metav1.ObjectMeta
-					Spec     struct {
-						CIDR        string
-						AllowedUses []string
-					}
-				}
-			}
-			if err := s.listCustomResources(ctx, path, &list); err != nil {
-				return nil, err
-			}
-			for _, pool := range list.Items {
-				if !calicoPoolAllowsPods(pool.Spec.AllowedUses) {
-					continue
-				}
-				networks, err := parseNetworks("spec.cidr of Calico's IPPool "+pool.Metadata.Name, pool.Spec.CIDR)
-				if err != nil {
-					return nil, err
-				}
-				all = append(all, networks...)
-			}
-			if len(all) > 0 {
-				break
-			}
-		}
-		return all, nil
-	}}
-}
-
-// calicoPoolAllowsPods reports whether a Calico pool with these allowedUses serves pods. An empty list allows
-// pods.
-func calicoPoolAllowsPods(allowedUses []string) bool {
-	for _, use := range allowedUses {
-		if use == "Workload" {
-			return true
-		}
+	type spec = struct {
+		CIDR        string
+		AllowedUses []string
 	}
-	return len(allowedUses) == 0
+	return cidrSource{"Calico's IPPools", func(ctx context.Context) ([]netip.Prefix, error) {
+		return listPools(ctx, s.kube, func(name string, pool spec) ([]netip.Prefix, error) {
+			if servesPods := len(pool.AllowedUses) == 0 || slices.Contains(pool.AllowedUses, "Workload"); !servesPods {
+				return nil, nil
+			}
+			return parseNetworks("spec.cidr of Calico's IPPool "+name, pool.CIDR)
+		}, "/apis/crd.projectcalico.org/v1/ippools", "/apis/projectcalico.org/v3/ippools")
+	}}
 }
 
 // ciliumSource returns the source that reads Cilium's configuration. It finds no networks in the IPAM modes
@@ -219,31 +189,11 @@ func (s cidrSources) ciliumClusterPoolCIDRs(data map[string]string) (podCIDRs []
 	return podCIDRs, nil
 }
 
-// listCiliumPools returns the networks of all CiliumPodIPPools.
-func (s cidrSources) listCiliumPools(ctx context.Context) (podCIDRs []netip.Prefix, err error) {
-	for _, version := range []string{"v2", "v2alpha1"} {
-		type family struct{ CIDRs []string }
-		var list struct {
-			Items []struct {
-				Metadata metav1.ObjectMeta
-				Spec     struct{ IPv4, IPv6 family }
-			}
-		}
-		if err := s.listCustomResources(ctx, "/apis/cilium.io/"+version+"/ciliumpodippools", &list); err != nil {
-			return nil, err
-		}
-		for _, pool := range list.Items {
-			networks, err := parseNetworks("CiliumPodIPPool "+pool.Metadata.Name, strings.Join(append(pool.Spec.IPv4.CIDRs, pool.Spec.IPv6.CIDRs...), ","))
-			if err != nil {
-				return nil, err
-			}
-			podCIDRs = append(podCIDRs, networks...)
-		}
-		if len(podCIDRs) > 0 {
-			break
-		}
-	}
-	return podCIDRs, nil
+func (s cidrSources) listCiliumPools(ctx context.Context) ([]netip.Prefix, error) {
+	type family struct{ CIDRs []string }
+	return listPools(ctx, s.kube, func(name string, pool struct{ IPv4, IPv6 family }) ([]netip.Prefix, error) {
+		return parseNetworks("CiliumPodIPPool "+name, strings.Join(append(pool.IPv4.CIDRs, pool.IPv6.CIDRs...), ","))
+	}, "/apis/cilium.io/v2/ciliumpodippools", "/apis/cilium.io/v2alpha1/ciliumpodippools")
 }
 
 // flannelSource returns the source that reads flannel's net-conf.json. It tries the namespace of flannel's
@@ -299,20 +249,38 @@ func (s cidrSources) getConfigMap(ctx context.Context, name string) (map[string]
 	return config.Data, nil
 }
 
-// listCustomResources decodes the list of custom resources at an API path into the last argument. If the CRD
-// is not installed, it finds no objects and returns no error.
-func (s cidrSources) listCustomResources(ctx context.Context, path string, into any) error {
-	raw, err := s.kube.REST().Get().AbsPath(path).DoRaw(ctx)
-	if apierrors.IsNotFound(err) {
-		return nil
+// listPools returns the networks of the custom resources at the first API path that has any. A CRD that is not
+// installed is no error.
+func listPools[Spec any](ctx context.Context, client *kube.Clients, networksOf func(name string, spec Spec) ([]netip.Prefix, error), paths ...string) (all []netip.Prefix, _ error) {
+	for _, path := range paths {
+		raw, err := client.REST().Get().AbsPath(path).DoRaw(ctx)
+		if apierrors.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		var list struct {
+			Items []struct {
+				Metadata metav1.ObjectMeta
+				Spec     Spec
+			}
+		}
+		if err := json.Unmarshal(raw, &list); err != nil {
+			return nil, undeterminedCIDRErrorf("the answer of %s is not a list: %s", path, err)
+		}
+		for _, pool := range list.Items {
+			networks, err := networksOf(pool.Metadata.Name, pool.Spec)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, networks...)
+		}
+		if len(all) > 0 {
+			break
+		}
 	}
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(raw, into); err != nil {
-		return undeterminedCIDRErrorf("the answer of %s is not a list: %s", path, err)
-	}
-	return nil
+	return all, nil
 }
 
 // parseNetworks parses a list of CIDRs, separated by commas or white space. The list may be empty.
@@ -326,4 +294,33 @@ func parseNetworks(origin, text string) ([]netip.Prefix, error) {
 		all = append(all, p.Masked())
 	}
 	return all, nil
+}
+
+// refusedServiceSource returns the source for API servers without ServiceCIDRs, which came with Kubernetes
+// 1.33. Such a server names its range when it refuses a Service with an address outside of that range. The
+// Service is a dry run. The chart permits it only on these versions, so a missing permission is no error.
+func (s cidrSources) refusedServiceSource() cidrSource {
+	return cidrSource{"the API server's range of Services", func(ctx context.Context) ([]netip.Prefix, error) {
+		var all []netip.Prefix
+		for _, unusable := range []string{"0.0.0.1", "100::1"} {
+			service := &corev1.Service{
+				ObjectMeta: metav1.ObjectMeta{GenerateName: "holdfast-range-"},
+				Spec:       corev1.ServiceSpec{ClusterIP: unusable, Ports: []corev1.ServicePort{{Port: 1}}},
+			}
+			err := s.kube.REST().Post().Namespace(metav1.NamespaceDefault).Resource("services").
+				Param("dryRun", metav1.DryRunAll).Body(service).Do(ctx).Error()
+			if err == nil || apierrors.IsForbidden(err) {
+				continue
+			}
+			if !apierrors.IsInvalid(err) {
+				return nil, err
+			}
+			// The refusal names no range if the cluster lacks this IP version.
+			_, text, _ := strings.Cut(err.Error(), "The range of valid IPs is ")
+			if network, err := netip.ParsePrefix(text); err == nil {
+				all = append(all, network.Masked())
+			}
+		}
+		return all, nil
+	}}
 }

@@ -25,13 +25,11 @@ func undeterminedCIDRErrorf(format string, args ...any) error {
 type cachingCIDRFinder struct {
 	sources cidrSources
 	results map[string]cidrReadResult
-	// readFailed is set when reading an object that may record CIDRs failed with an error that is worth a
-	// retry.
+	// readFailed is set when a read has failed with an error that is worth a retry.
 	readFailed bool
 }
 
-// cidrReadResult is the outcome of reading one place that may record CIDRs. It holds the CIDRs, if any, or the
-// reason why they cannot be determined.
+// cidrReadResult has the CIDRs of a source, if any, or the reason why they cannot be determined.
 type cidrReadResult struct {
 	networks []netip.Prefix
 	err      error
@@ -41,31 +39,25 @@ func newCachingCIDRFinder(s cidrSources) *cachingCIDRFinder {
 	return &cachingCIDRFinder{sources: s, results: map[string]cidrReadResult{}}
 }
 
-// readSourceCached returns the CIDRs that the given function reads, and caches them under name. An error is cached
-// too, unless a retry might succeed.
-func (s *cachingCIDRFinder) readSourceCached(ctx context.Context, name string, source func(context.Context) ([]netip.Prefix, error)) ([]netip.Prefix, error) {
-	if f, ok := s.results[name]; ok {
-		return f.networks, f.err
-	}
-	networks, err := source(ctx)
-	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
-		err = undeterminedCIDRErrorf("the controller may not ask: %s: helm upgrade gives it the permission", err)
-	}
-	var known *undeterminedCIDRError
-	if err != nil && !errors.As(err, &known) {
-		s.readFailed = true
-		return nil, fmt.Errorf("ask %s: %w", name, err)
-	}
-	s.results[name] = cidrReadResult{uniqueNetworks(networks), err}
-	return s.results[name].networks, err
-}
-
-// cidrsOfFirstNonEmptySource reads the candidates in order, and returns the CIDRs of the first that records any.
-func (s *cachingCIDRFinder) cidrsOfFirstNonEmptySource(ctx context.Context, candidates ...cidrSource) ([]netip.Prefix, error) {
-	for _, source := range candidates {
-		networks, err := s.readSourceCached(ctx, source.name, source.read)
-		if err != nil || len(networks) > 0 {
-			return networks, err
+// readFirst reads the sources in order, and returns the CIDRs of the first that records any. It caches each
+// result, and each error unless a retry might succeed.
+func (s *cachingCIDRFinder) readFirst(ctx context.Context, sources ...cidrSource) ([]netip.Prefix, error) {
+	for _, source := range sources {
+		result, isCached := s.results[source.name]
+		if !isCached {
+			networks, err := source.read(ctx)
+			if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
+				err = undeterminedCIDRErrorf("the controller may not ask: %s: helm upgrade gives it the permission", err)
+			}
+			if _, isFinal := errors.AsType[*undeterminedCIDRError](err); err != nil && !isFinal {
+				s.readFailed = true
+				return nil, fmt.Errorf("ask %s: %w", source.name, err)
+			}
+			result = cidrReadResult{uniqueNetworks(networks), err}
+			s.results[source.name] = result
+		}
+		if result.err != nil || len(result.networks) > 0 {
+			return result.networks, result.err
 		}
 	}
 	return nil, nil
@@ -77,7 +69,7 @@ func (s *cachingCIDRFinder) findPodAndServiceCIDRs(ctx context.Context, podCIDRT
 	if pods, err = s.findPodCIDRs(ctx, podCIDRType); err != nil {
 		return nil, nil, err
 	}
-	services, err = s.cidrsOfFirstNonEmptySource(ctx, s.sources.serviceCIDRsSource(),
+	services, err = s.readFirst(ctx, s.sources.serviceCIDRsSource(),
 		s.sources.kubeadmSource(selectServiceCIDRs), s.sources.controllerManagerSource(selectServiceCIDRs), s.sources.refusedServiceSource())
 	if err == nil && len(services) == 0 {
 		err = undeterminedCIDRErrorf("the Service CIDR is unknown: there is no ServiceCIDR, ConfigMap %s has no networking.serviceSubnet, and no pod of kube-controller-manager has --service-cluster-ip-range. Set networking.serviceSubnet in the ConfigMap", kubeadmConfigMapName)
@@ -94,7 +86,7 @@ func (s *cachingCIDRFinder) findPodCIDRs(ctx context.Context, podCIDRType string
 	case "cluster":
 		return s.kubernetesPodCIDRs(ctx)
 	case "calico":
-		networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.calicoSource())
+		networks, err := s.readFirst(ctx, s.sources.calicoSource())
 		if err == nil && len(networks) == 0 {
 			err = undeterminedCIDRErrorf("podCIDRType is calico, and Calico has no IPPool for pods: create one, or set spec.podCIDRType to auto")
 		}
@@ -111,7 +103,7 @@ func (s *cachingCIDRFinder) findPodCIDRs(ctx context.Context, podCIDRType string
 
 // kubernetesPodCIDRs returns the pod networks from the settings of kubeadm or kube-controller-manager.
 func (s *cachingCIDRFinder) kubernetesPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs))
+	networks, err := s.readFirst(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs))
 	if err == nil && len(networks) == 0 {
 		err = undeterminedCIDRErrorf("the pod CIDR is unknown: ConfigMap %s has no networking.podSubnet, and no pod of kube-controller-manager has --cluster-cidr. Set spec.podCIDRType to none and name the networks in spec.hijackCIDR", kubeadmConfigMapName)
 	}
@@ -120,7 +112,7 @@ func (s *cachingCIDRFinder) kubernetesPodCIDRs(ctx context.Context) ([]netip.Pre
 
 // ciliumPodCIDRs returns Cilium's pod networks, or nothing if Cilium is not installed.
 func (s *cachingCIDRFinder) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.ciliumSource())
+	networks, err := s.readFirst(ctx, s.sources.ciliumSource())
 	if errors.Is(err, errCiliumUsesClusterCIDR) {
 		return s.kubernetesPodCIDRs(ctx)
 	}
@@ -135,7 +127,7 @@ func (s *cachingCIDRFinder) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix,
 // Only files on a node show which network plugin that node runs. The controller cannot see the files of other
 // nodes, so it relies on the plugins' API objects.
 func (s *cachingCIDRFinder) detectPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	calico, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.calicoSource())
+	calico, err := s.readFirst(ctx, s.sources.calicoSource())
 	if err != nil {
 		return nil, err
 	}
@@ -146,11 +138,10 @@ func (s *cachingCIDRFinder) detectPodCIDRs(ctx context.Context) ([]netip.Prefix,
 	if found := uniqueNetworks(slices.Concat(calico, cilium)); len(found) > 0 {
 		return found, nil
 	}
-	return s.cidrsOfFirstNonEmptySource(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs),
+	return s.readFirst(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs),
 		s.sources.flannelSource(), s.sources.sourceFailingIfNodesHaveCIDRs())
 }
 
-// uniqueNetworks removes duplicates from networks and preserves the order.
 func uniqueNetworks(networks []netip.Prefix) []netip.Prefix {
 	var once []netip.Prefix
 	for _, n := range networks {
