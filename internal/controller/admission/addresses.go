@@ -31,8 +31,7 @@ import (
 func isPodOrStatefulSetRequest(q *admissionv1.AdmissionRequest) bool {
 	statefulSet := q.Resource.Group == "apps" && q.Resource.Resource == "statefulsets"
 	pod := q.Resource.Group == "" && q.Resource.Resource == "pods"
-	workload := statefulSet || pod
-	return workload && q.SubResource == ""
+	return (statefulSet || pod) && q.SubResource == ""
 }
 
 // validateWorkload validates the annotations of a pod or a StatefulSet. For an update, it checks only what
@@ -104,10 +103,7 @@ func (asked staticAddresses) keepCheckedBlocks() error {
 func staticAddressesOfPod(pod *corev1.Pod) (staticAddresses, error) {
 	ordinal, ordered := identity.Ordinal(pod)
 	return selectStaticAddresses(pod.Annotations, &pod.Spec, func(i, length int) bool {
-		if !ordered {
-			return length == 1
-		}
-		if length > 1 || identity.IsOfAnyStatefulSet(pod) {
+		if ordered && (length > 1 || identity.IsOfAnyStatefulSet(pod)) {
 			return i == int(ordinal)
 		}
 		return length == 1
@@ -211,9 +207,8 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 	}
 }
 
-// holderBelongsToRequestedWorkload reports whether the holder of an address, named in e, belongs to the
-// object in the admission request. That is the case for the same pod, for that pod's virtual machine, and for
-// a pod of the same StatefulSet.
+// holderBelongsToRequestedWorkload reports whether the holder of an address is the pod in the request, that pod's
+// virtual machine, or a pod of the StatefulSet in the request.
 func holderBelongsToRequestedWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
 	if e.Holder.Namespace != q.Namespace {
 		return false
@@ -224,4 +219,16 @@ func holderBelongsToRequestedWorkload(e *holder.Evidence, q *admissionv1.Admissi
 	set, _, ok := identity.SplitStatefulSetPodName(e.Holder.Name)
 	inSameSet := ok && set == q.Name && q.Resource.Resource == "statefulsets"
 	return e.Holder.Name == q.Name || inSameSet
+}
+
+// retentionPolicyErrors validates a StatefulSet's retention policy for addresses. An unchanged policy always
+// passes. was is nil for a new StatefulSet.
+func retentionPolicyErrors(is, was *appsv1.StatefulSet) field.ErrorList {
+	text := is.Annotations[identity.RetentionAnnotation]
+	_, err := identity.ParseRetention(text)
+	unchanged := was != nil && text == was.Annotations[identity.RetentionAnnotation]
+	if err == nil || unchanged {
+		return nil
+	}
+	return field.ErrorList{field.Invalid(annotationPath(identity.RetentionAnnotation), text, err.Error())}
 }

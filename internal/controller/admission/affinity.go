@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -30,20 +29,12 @@ type Placer struct {
 	KeepAdded func(update, stored *corev1.Pod) *corev1.Pod
 }
 
-// serveAffinity returns the HTTP handler of [PathAffinity].
-func (h *Handler) serveAffinity() http.HandlerFunc {
-	budget := semaphore.NewWeighted(maxAffinityBytesInFlight)
-	return func(w http.ResponseWriter, r *http.Request) {
-		size := min(max(r.ContentLength, minAffinityRequestBytes), maxRequestBodyBytes)
-		if r.ContentLength < 0 { // The length is unknown.
-			size = maxRequestBodyBytes
-		}
-		if budget.Acquire(r.Context(), size) != nil {
-			return
-		}
-		defer budget.Release(size)
-		h.answerReview(w, r, h.admitWithAffinity)
+// affinityRequestBytes returns how much of maxAffinityBytesInFlight a request takes.
+func affinityRequestBytes(r *http.Request) int64 {
+	if r.ContentLength < 0 { // The length is unknown.
+		return maxRequestBodyBytes
 	}
+	return min(max(r.ContentLength, minAffinityRequestBytes), maxRequestBodyBytes)
 }
 
 // admitWithAffinity adds node affinity to a new pod. It admits every pod: after any failure the pod stays as it
@@ -59,7 +50,6 @@ func (h *Handler) admitWithAffinity(ctx context.Context, q *admissionv1.Admissio
 	return response, nil
 }
 
-// patchAffinity returns the response with the patch for a pod.
 func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (response *admissionv1.AdmissionResponse, err error) {
 	response = &admissionv1.AdmissionResponse{Allowed: true}
 	pod, err := decodeForAffinity(q.Object.Raw)
@@ -68,8 +58,13 @@ func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionReq
 	}
 	changed := pod
 	switch {
-	case isPodCreation(q):
-		changed, response.Warnings, err = h.addAffinity(ctx, pod, q.Namespace)
+	case isPodCreation(q): // Its affinity replaces any that it has from the pod that it is a copy of.
+		pod.Namespace = q.Namespace
+		if pod.Name == "" { // The API server generates the name later. Only its form matters here.
+			const longestPrefix = 58
+			pod.Name = pod.GenerateName[:min(len(pod.GenerateName), longestPrefix)] + "xxxxx"
+		}
+		changed, response.Warnings, err = h.config.Affinity.Place(ctx, pod)
 	case q.Operation == admissionv1.Update:
 		var stored *corev1.Pod
 		if stored, err = decodeForAffinity(q.OldObject.Raw); err == nil {
@@ -101,17 +96,6 @@ func decodeForAffinity(raw []byte) (*corev1.Pod, error) {
 		pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: stored.Spec.Affinity.NodeAffinity}
 	}
 	return pod, nil
-}
-
-// addAffinity returns a new pod with the node affinity for its addresses, in place of any that it has from the
-// pod that it is a copy of.
-func (h *Handler) addAffinity(ctx context.Context, pod *corev1.Pod, namespace string) (changed *corev1.Pod, warnings []string, err error) {
-	pod.Namespace = namespace
-	if pod.Name == "" { // The API server generates the name later. Only its form matters here.
-		const longestPrefix = 58
-		pod.Name = pod.GenerateName[:min(len(pod.GenerateName), longestPrefix)] + "xxxxx"
-	}
-	return h.config.Affinity.Place(ctx, pod)
 }
 
 // affinityPatch returns the operations that give a pod the node affinity and the annotations of changed. They

@@ -32,11 +32,8 @@ func (h *Handler) validateControllerWrite(ctx context.Context, is, was *v2beta1.
 		if err != nil {
 			return verdict{}, err
 		}
-		var before []fault
-		if was != nil {
-			before = poolFaults(was, siblings, h.config.Rules, true)
-		}
-		if errs := errorsForNewFaults(poolFaults(is, siblings, h.config.Rules, true), before); len(errs) > 0 {
+		faultsOf := func(p *v2beta1.SpiderIPPool) []fault { return poolFaults(p, siblings, h.config.Rules, true) }
+		if errs := errorsForNewFaults(is, was, faultsOf); len(errs) > 0 {
 			return verdict{errs: errs}, nil
 		}
 	}
@@ -58,11 +55,8 @@ func (h *Handler) validateControllerWrite(ctx context.Context, is, was *v2beta1.
 
 // sharedAddresses returns the addresses that are in both pools. An invalid pool has none.
 func sharedAddresses(x, y *v2beta1.SpiderIPPool) *netipx.IPSet {
-	ofX, errX := x.Spec.Addresses()
-	ofY, errY := y.Spec.Addresses()
-	if errX != nil || errY != nil {
-		return &netipx.IPSet{}
-	}
+	ofX, _ := x.Spec.Addresses()
+	ofY, _ := y.Spec.Addresses()
 	return intersectSets(ofX, ofY)
 }
 

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"bytes"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -11,10 +12,19 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/big"
 	"net"
 	"slices"
 	"time"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 // These constants name the objects that the chart installs for the webhook: the Service and the Secret in the
@@ -40,6 +50,8 @@ const (
 	certificateRenewalLeadTime = certificateLifetime / 3
 	// maxClockSkew is how far a new certificate is backdated, in case clocks differ.
 	maxClockSkew = time.Hour
+	// certificateCheckInterval is the period of [RenewCertificatePeriodically].
+	certificateCheckInterval = 10 * time.Second
 )
 
 // Certificate is the webhook's serving certificate, together with the CA certificates that API servers verify
@@ -130,7 +142,6 @@ func (c Certificate) unexpiredSigningCA(now time.Time) []byte {
 	return pem.EncodeToMemory(first)
 }
 
-// errNoCertificate means that no certificate has been created yet.
 var errNoCertificate = errors.New("there is no certificate yet")
 
 // Check returns an error if the certificate has to be replaced: it is missing, damaged, issued for another
@@ -145,8 +156,7 @@ func (c Certificate) Check(now time.Time, host string) error {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.Authorities)
-	_, err = pair.Leaf.Verify(x509.VerifyOptions{DNSName: host, Roots: roots, CurrentTime: now})
-	if err != nil {
+	if _, err := pair.Leaf.Verify(x509.VerifyOptions{DNSName: host, Roots: roots, CurrentTime: now}); err != nil {
 		return err
 	}
 	if end := pair.Leaf.NotAfter; now.After(end.Add(-certificateRenewalLeadTime)) {
@@ -168,4 +178,85 @@ func CertificateFromSecretData(data map[string][]byte) Certificate {
 // Equal reports whether c and d have the same certificate, key and CA bundle.
 func (c Certificate) Equal(d Certificate) bool {
 	return slices.EqualFunc([][]byte{c.Certificate, c.Key, c.Authorities}, [][]byte{d.Certificate, d.Key, d.Authorities}, bytes.Equal)
+}
+
+// RenewCertificatePeriodically keeps the webhook's certificate valid by calling [RenewCertificateIfDue]
+// periodically, until ctx ends. Only installations with the manifests of the first release need it; there the
+// agents do the controller's work. The current chart instead runs a job that calls [RenewCertificateIfDue] at
+// each installation and upgrade.
+func RenewCertificatePeriodically(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
+	wait.UntilWithContext(ctx, func(ctx context.Context) {
+		var reason, err error
+		panics.Run(ctx, "renew the certificate", SecretName, func() { reason, err = RenewCertificateIfDue(ctx, clients, namespace) })
+		switch {
+		case err != nil && ctx.Err() == nil:
+			log.Warn("renew the webhook's certificate", "outcome", "retry", "err", err)
+		case reason != nil:
+			log.Info("the webhook has a new certificate", "reason", reason.Error())
+		}
+	}, certificateCheckInterval)
+}
+
+// RenewCertificateIfDue replaces the webhook's certificate if necessary. It returns the reason for the
+// replacement, or nil if the certificate was kept. The certificate is stored in a Secret, which the webhook
+// servers read. Its CA is stored in the two webhook configurations, so that API servers trust it. The chart
+// installs all three objects without these fields, so a chart upgrade leaves the fields unchanged.
+//
+// RenewCertificateIfDue writes the new CA bundle first, so that API servers trust both the new and the previous certificate.
+// A failure between the writes only leaves an unused CA in the bundle.
+func RenewCertificateIfDue(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
+	secrets := clients.Secrets(namespace)
+	secret, err := secrets.Get(ctx, SecretName, metav1.GetOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read Secret %s/%s (the chart installs it: helm upgrade brings it back): %w", namespace, SecretName, err)
+	}
+	now, host := time.Now(), WebhookDNSName(namespace)
+	is := CertificateFromSecretData(secret.Data)
+	if reason = is.Check(now, host); reason == nil {
+		return nil, updateCABundles(ctx, clients, is.Authorities)
+	}
+	next, err := NewCertificate(now, is, host)
+	if err != nil {
+		return nil, err
+	}
+	if err := updateCABundles(ctx, clients, next.Authorities); err != nil {
+		return nil, err
+	}
+	secret.Data = next.Data()
+	if _, err := secrets.Update(ctx, secret, metav1.UpdateOptions{}); err != nil {
+		return nil, fmt.Errorf("write Secret %s/%s: %w", namespace, SecretName, err)
+	}
+	return reason, nil
+}
+
+// updateCABundles writes the CA bundle into both webhook configurations, if they exist.
+func updateCABundles(ctx context.Context, clients *kube.Clients, authorities []byte) error {
+	validations, mutations := clients.ValidatingWebhooks(), clients.MutatingWebhooks()
+	validating, err := validations.Get(ctx, WebhookConfigurationName, metav1.GetOptions{})
+	if err == nil {
+		was := validating.DeepCopy()
+		for i := range validating.Webhooks {
+			validating.Webhooks[i].ClientConfig.CABundle = authorities
+		}
+		if !equality.Semantic.DeepEqual(was.Webhooks, validating.Webhooks) {
+			_, err = validations.Update(ctx, validating, metav1.UpdateOptions{})
+		}
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("write the authority into ValidatingWebhookConfiguration %s: %w", WebhookConfigurationName, err)
+	}
+	mutating, err := mutations.Get(ctx, WebhookConfigurationName, metav1.GetOptions{})
+	if err == nil {
+		was := mutating.DeepCopy()
+		for i := range mutating.Webhooks {
+			mutating.Webhooks[i].ClientConfig.CABundle = authorities
+		}
+		if !equality.Semantic.DeepEqual(was.Webhooks, mutating.Webhooks) {
+			_, err = mutations.Update(ctx, mutating, metav1.UpdateOptions{})
+		}
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("write the authority into MutatingWebhookConfiguration %s: %w", WebhookConfigurationName, err)
+	}
+	return nil
 }

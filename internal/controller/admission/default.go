@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
@@ -86,10 +87,5 @@ func withNetworkLabel(current map[string]string, key string, spec *v2beta1.IPPoo
 	if spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {
 		return current
 	}
-	labels := maps.Clone(current)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	labels[key] = value
-	return labels
+	return labels.Merge(current, labels.Set{key: value})
 }

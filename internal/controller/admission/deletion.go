@@ -9,7 +9,6 @@ import (
 	admissionv1 "k8s.io/api/admission/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 )
 
 const (
@@ -20,40 +19,33 @@ const (
 	AnnotationKeepPool = "holdfast.dev/keep-pool"
 )
 
-// warnAboutPoolDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are
-// used by pods or pinned to them, the response warns that the finalizer keeps the pool until these pods are
-// gone.
-func (h *Handler) warnAboutPoolDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	p, err := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
-	if err != nil {
-		return nil, err
-	}
+// warnAboutPoolDeletion always allows the deletion. If addresses of the pool are used by pods or pinned to them, it
+// warns that the finalizer keeps the pool until these pods are gone.
+func (h *Handler) warnAboutPoolDeletion(ctx context.Context, _ *admissionv1.AdmissionRequest, p *v2beta1.SpiderIPPool) (v verdict, err error) {
 	others, err := h.reader.listPools(ctx)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
 	users, err := h.reader.usersOfPool(ctx, p, others)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
-	allowed := &admissionv1.AdmissionResponse{Allowed: true}
 	switch {
 	case len(users) == 0 || p.DeletionTimestamp != nil:
 	case p.Annotations[AnnotationDeleteInUse] == "true" || !slices.Contains(p.Finalizers, v2beta1.Finalizer):
-		allowed.Warnings = []string{describePoolUsers(users) + ". Pods keep their addresses, and new ones get none until a pool has these addresses again"}
+		v.warnings = []string{describePoolUsers(users) + ". Pods keep their addresses, and new ones get none until a pool has these addresses again"}
 	default:
-		allowed.Warnings = []string{fmt.Sprintf("%s: it stays until they have gone, and new pods get none", describePoolUsers(users)),
+		v.warnings = []string{fmt.Sprintf("%s: it stays until they have gone, and new pods get none", describePoolUsers(users)),
 			fmt.Sprintf("To take the deletion back: kubectl annotate spiderippool %s %s=true", p.Name, AnnotationKeepPool)}
 		if adviseRenumbering(users) != "" {
-			allowed.Warnings = append(allowed.Warnings, "To move kept addresses to another pool: kubectl holdfast renumber pool/"+p.Name+" --pool OTHER")
+			v.warnings = append(v.warnings, "To move kept addresses to another pool: kubectl holdfast renumber pool/"+p.Name+" --pool OTHER")
 		}
 	}
-	allowed.Warnings = append(allowed.Warnings, h.namingNetworkWarnings(ctx, p, others)...)
-	return allowed, nil
+	v.warnings = append(v.warnings, h.namingNetworkWarnings(ctx, p, others)...)
+	return v, nil
 }
 
-// describePoolUsers returns a message that says how many pods use addresses of a pool, and names the first
-// few.
+// describePoolUsers says how many pods use addresses of a pool, and names the first few.
 func describePoolUsers(users holderByAddress) string {
 	var pods []string
 	for _, u := range users {
@@ -64,5 +56,5 @@ func describePoolUsers(users holderByAddress) string {
 	if len(pods) == 1 {
 		return "1 pod has addresses of the pool (" + pods[0] + ")"
 	}
-	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.JoinFirstNames(pods, maxNamesPerMessage))
+	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), joinFirstNames(pods))
 }

@@ -95,7 +95,7 @@ func (r *FactsReader) WithPools(ctx context.Context) (forecast.Facts, error) {
 		return forecast.Facts{}, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
 	facts := r.facts
-	facts.Pools = cachedPools{r.pools, ctx.Done()}
+	facts.Pools = cachedPools{r.pools, ctx}
 	return facts, nil
 }
 
@@ -230,15 +230,13 @@ func (r *FactsReader) readNamespace(ctx context.Context, _ string, o metav1.List
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err
 	}
-	stored := &list.Items[0]
-	return &metav1.PartialObjectMetadata{ObjectMeta: bounded.NamespaceMeta(&stored.ObjectMeta)}, list.ResourceVersion, nil
+	return &metav1.PartialObjectMetadata{ObjectMeta: bounded.NamespaceMeta(&list.Items[0].ObjectMeta)}, list.ResourceVersion, nil
 }
 
 // cachedPools implements [selection.Pools] for one admission request.
 type cachedPools struct {
 	informer watch.Informer[*v2beta1.SpiderIPPool]
-	// expired is closed when the request's time is over.
-	expired <-chan struct{}
+	request  context.Context
 }
 
 // Get returns a pool by name.
@@ -247,24 +245,15 @@ func (c cachedPools) Get(name string) (*v2beta1.SpiderIPPool, bool) { return c.i
 // List returns all pools, or none once the request's time is over. That ends the work on a pod with
 // wildcards.
 func (c cachedPools) List() []*v2beta1.SpiderIPPool {
-	if c.hasExpired() {
+	if c.request.Err() != nil {
 		return nil
 	}
 	return c.informer.All()
 }
 
-func (c cachedPools) hasExpired() bool {
-	select {
-	case <-c.expired:
-		return true
-	default:
-		return false
-	}
-}
-
 // Default returns the pools that have spec.default set.
 func (c cachedPools) Default() []*v2beta1.SpiderIPPool {
-	if c.hasExpired() {
+	if c.request.Err() != nil {
 		return nil
 	}
 	return c.informer.By(indexOfDefaultPools, "")

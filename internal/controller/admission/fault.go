@@ -19,6 +19,10 @@ type Rules struct {
 	Inject bool
 }
 
+func (r Rules) disables(version int64) bool {
+	return version == 4 && r.NoIPv4 || version == 6 && r.NoIPv6
+}
+
 // fault is a violation of one validation rule by an object.
 type fault struct {
 	// rule is a key that identifies the violated rule and the offending value. If the same key occurs before
@@ -30,31 +34,26 @@ type fault struct {
 	toError func(addrs *netipx.IPSet) *field.Error
 }
 
-// newFault returns a violation of a rule that does not depend on a set of addresses. err is the error that
-// the user sees.
+// newFault returns a violation of a rule that is not about addresses.
 func newFault(rule string, err *field.Error) fault {
 	return fault{rule: rule, toError: func(*netipx.IPSet) *field.Error { return err }}
 }
 
 // errorsForNewFaults compares an object's rule violations before and after an update. It returns an error for each
-// violation that is new, or that affects more addresses than before.
-func errorsForNewFaults(after, before []fault) field.ErrorList {
+// violation that is new, or that affects more addresses than before. was is nil for a new object.
+func errorsForNewFaults[T any](is, was *T, faultsOf func(*T) []fault) (errs field.ErrorList) {
 	had := map[string]fault{}
-	for _, f := range before {
-		had[f.rule] = f
-	}
-	var errs field.ErrorList
-	for _, f := range after {
-		addrs := f.addrs
-		if old, ok := had[f.rule]; ok {
-			if addrs == nil {
-				continue
-			}
-			if addrs = subtractSet(addrs, old.addrs); isEmpty(addrs) {
-				continue
-			}
+	if was != nil {
+		for _, f := range faultsOf(was) {
+			had[f.rule] = f
 		}
-		errs = append(errs, f.toError(addrs))
+	}
+	for _, f := range faultsOf(is) {
+		if old, ok := had[f.rule]; !ok {
+			errs = append(errs, f.toError(f.addrs))
+		} else if added := subtractSet(f.addrs, old.addrs); !isEmpty(added) {
+			errs = append(errs, f.toError(added))
+		}
 	}
 	return errs
 }
@@ -79,26 +78,19 @@ func truncateErrors(errs field.ErrorList) field.ErrorList {
 // maxNamesPerMessage is how many ranges or pods a message lists.
 const maxNamesPerMessage = 3
 
-// formatRanges formats the first few ranges of a set for a message.
-func formatRanges(set *netipx.IPSet) string {
-	return holder.JoinFirstNames(v2beta1.FormatRanges(set), maxNamesPerMessage)
-}
+// joinFirstNames lists the first few names for a message.
+func joinFirstNames(names []string) string { return holder.JoinFirstNames(names, maxNamesPerMessage) }
 
-// isSingleAddress reports whether the set contains exactly one address.
-func isSingleAddress(set *netipx.IPSet) bool { return v2beta1.Count(set) == 1 }
+func formatRanges(set *netipx.IPSet) string { return joinFirstNames(v2beta1.FormatRanges(set)) }
 
 func isEmpty(set *netipx.IPSet) bool { return set == nil || len(set.Ranges()) == 0 }
 
 // subtractSet returns the addresses that are in a but not in b. A nil set is empty.
 func subtractSet(a, b *netipx.IPSet) *netipx.IPSet {
-	return modifiedCopyOfSet(a, func(s *netipx.IPSetBuilder) {
-		if b != nil {
-			s.RemoveSet(b)
-		}
-	})
+	return modifiedCopyOfSet(a, func(s *netipx.IPSetBuilder) { s.RemoveSet(b) })
 }
 
-// intersectSets returns the addresses that are in both a and b.
+// intersectSets returns the addresses that are in both a and b. A nil set is empty.
 func intersectSets(a, b *netipx.IPSet) *netipx.IPSet {
 	return modifiedCopyOfSet(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
 }
@@ -106,13 +98,8 @@ func intersectSets(a, b *netipx.IPSet) *netipx.IPSet {
 // modifiedCopyOfSet returns a copy of the set base with the changes that modify makes. A nil base counts as empty.
 func modifiedCopyOfSet(base *netipx.IPSet, modify func(*netipx.IPSetBuilder)) *netipx.IPSet {
 	var s netipx.IPSetBuilder
-	if base != nil {
-		s.AddSet(base)
-	}
+	s.AddSet(base)
 	modify(&s)
-	set, err := s.IPSet()
-	if err != nil { // Only invalid ranges cause an error, and a set contains none.
-		return base
-	}
+	set, _ := s.IPSet() // Only invalid ranges cause an error, and a set contains none.
 	return set
 }

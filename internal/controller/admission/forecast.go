@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -207,10 +206,9 @@ func (h *Handler) judgeWaitingPods(ctx context.Context, w *forecast.Workload, is
 
 // warnAboutNetworkDeletion names the pods that use a network which is deleted. Only the networks of the administrator's
 // namespaces are looked for in all namespaces, so that a tenant learns nothing about the pods of others.
-func (h *Handler) warnAboutNetworkDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
-	stored, err := decode[struct{ Metadata metav1.ObjectMeta }](q.OldObject.Raw)
-	if err != nil || h.config.Facts == nil {
-		return v, err
+func (h *Handler) warnAboutNetworkDeletion(ctx context.Context, q *admissionv1.AdmissionRequest, stored *struct{ Metadata metav1.ObjectMeta }) (v verdict, err error) {
+	if h.config.Facts == nil {
+		return v, nil
 	}
 	deleted := v2beta1.SpiderMultusConfig{ObjectMeta: stored.Metadata}
 	network, settings, namespace := q.Namespace+"/"+deleted.Name, &h.config.Facts.facts.Settings, q.Namespace
@@ -234,7 +232,7 @@ func (h *Handler) warnAboutNetworkDeletion(ctx context.Context, q *admissionv1.A
 	})
 	if len(users) > 0 {
 		v.warnings = []string{fmt.Sprintf("network %s is named by pod %s: such a pod keeps running, and cannot start again without it",
-			network, holder.JoinFirstNames(users, maxNamesPerMessage))}
+			network, joinFirstNames(users))}
 	}
 	return v, nil
 }

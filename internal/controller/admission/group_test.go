@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
+const annotationRDMAGroup, annotationNetworkGroup = v2beta1.AnnotationRDMAGroup, v2beta1.AnnotationNetworkGroup
+
 // member returns a SpiderMultusConfig of the group "ai" for the annotation, with a spec in YAML.
 func member(t *testing.T, name, key, spec string) v2beta1.SpiderMultusConfig {
 	t.Helper()

@@ -8,19 +8,16 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"slices"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
 	admissionv1 "k8s.io/api/admission/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/client-go/metadata"
 
 	"github.com/holdfast-ipam/holdfast/crds"
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/panics"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -85,34 +82,31 @@ type Handler struct {
 // policy of the webhook configuration decides.
 func NewHandler(c Config) http.Handler {
 	h := &Handler{config: c, reader: apiReader{c.CRDs}}
-	mux, places := http.NewServeMux(), make(chan struct{}, maxConcurrentRequests)
-	mux.HandleFunc("POST "+PathMutate, h.serveReview(places, h.mutations().decide))
-	mux.HandleFunc("POST "+PathValidate, h.serveReview(places, h.validations().decide))
+	mux, places := http.NewServeMux(), semaphore.NewWeighted(maxConcurrentRequests)
+	onePlace := func(*http.Request) int64 { return 1 }
+	mux.HandleFunc("POST "+PathMutate, h.serveReview(places, onePlace, h.mutations().decide))
+	mux.HandleFunc("POST "+PathValidate, h.serveReview(places, onePlace, h.validations().decide))
 	if c.Facts != nil { // Its requests have their own limit, so that they never delay a check that can refuse.
-		mux.HandleFunc("POST "+PathForecast, h.serveReview(make(chan struct{}, maxConcurrentRequests), h.forecasts().decide))
+		mux.HandleFunc("POST "+PathForecast, h.serveReview(semaphore.NewWeighted(maxConcurrentRequests), onePlace, h.forecasts().decide))
 	}
 	if c.Affinity != nil {
-		mux.HandleFunc("POST "+PathAffinity, h.serveAffinity())
+		mux.HandleFunc("POST "+PathAffinity, h.serveReview(semaphore.NewWeighted(maxAffinityBytesInFlight), affinityRequestBytes, h.admitWithAffinity))
 	}
 	return mux
 }
 
-// errNotAReview means that the HTTP body is not an AdmissionReview with a request.
 var errNotAReview = errors.New("want an AdmissionReview of admission.k8s.io/v1 with a request")
 
 // decideFunc answers the request of an AdmissionReview.
 type decideFunc func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)
 
-// serveReview returns an HTTP handler that answers a limited number of AdmissionReviews at once.
-func (h *Handler) serveReview(places chan struct{}, decide decideFunc) http.HandlerFunc {
+// serveReview returns an HTTP handler that answers as many AdmissionReviews at once as the budget covers.
+func (h *Handler) serveReview(budget *semaphore.Weighted, costOf func(*http.Request) int64, decide decideFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-		case <-r.Context().Done():
-			return
+		if cost := costOf(r); budget.Acquire(r.Context(), cost) == nil {
+			defer budget.Release(cost)
+			h.answerReview(w, r, decide)
 		}
-		h.answerReview(w, r, decide)
 	}
 }
 
@@ -182,7 +176,6 @@ func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {
 	return &review, nil
 }
 
-// rejectionResponse returns the response that rejects an object with these errors.
 func rejectionResponse(q *admissionv1.AdmissionRequest, errs field.ErrorList) *admissionv1.AdmissionResponse {
 	status := apierrors.NewInvalid(schema.GroupKind{Group: q.Kind.Group, Kind: q.Kind.Kind}, q.Name, truncateErrors(errs)).Status()
 	return &admissionv1.AdmissionResponse{Result: &status}
@@ -218,24 +211,6 @@ func decode[T any](raw []byte) (*T, error) {
 	return object, nil
 }
 
-func defaultsOfPool(p *v2beta1.SpiderIPPool) ([]Operation, field.ErrorList) {
-	if errs := poolErrorsBeforeSchemaCheck(p); len(errs) > 0 {
-		return nil, errs
-	}
-	return PoolDefaultsPatch(p), nil
-}
-
-func defaultsOfReservedIP(r *v2beta1.SpiderReservedIP) ([]Operation, field.ErrorList) {
-	return ReservedIPDefaultsPatch(r), nil
-}
-
-func (h *Handler) defaultsOfNetwork(smc *v2beta1.SpiderMultusConfig) ([]Operation, field.ErrorList) {
-	if !h.config.Rules.Inject {
-		return nil, nil
-	}
-	return GroupLabelsPatch(smc), nil
-}
-
 func (h *Handler) warnAboutPolicy(ctx context.Context, q *admissionv1.AdmissionRequest) (v verdict, err error) {
 	if h.config.WarnAboutPolicy != nil {
 		v.warnings, err = h.config.WarnAboutPolicy(ctx, q)
@@ -243,133 +218,14 @@ func (h *Handler) warnAboutPolicy(ctx context.Context, q *admissionv1.AdmissionR
 	return v, err
 }
 
-func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {
-	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
-		return verdict{}, nil
+func responseWithPatch(response *admissionv1.AdmissionResponse, operations []Operation) (*admissionv1.AdmissionResponse, error) {
+	if len(operations) == 0 {
+		return response, nil
 	}
-	if errs := automaticPoolEditErrors(is, was); len(errs) > 0 && h.config.Subnets.MakesPools() {
-		return verdict{errs: errs}, nil
-	}
-	others, err := h.reader.listPools(ctx)
+	patch, err := json.Marshal(operations)
 	if err != nil {
-		return verdict{}, err
+		return nil, fmt.Errorf("fill in an object: %w", err)
 	}
-	subnets, _, err := h.listSubnets(ctx)
-	if err != nil {
-		return verdict{}, err
-	}
-	if errs := append(ValidatePoolInSubnets(is, was, subnets), ValidatePool(is, was, others, h.config.Rules)...); len(errs) > 0 {
-		return verdict{errs: errs}, nil
-	}
-	v, err := h.validateRemovedAddresses(ctx, is, was, others)
-	if was == nil {
-		v, err = h.validateDisplacement(ctx, is, others)
-	}
-	if err != nil || len(v.errs) > 0 {
-		return v, err
-	}
-	reserved, err := h.reader.listReservedAddresses(ctx)
-	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
-		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was))}, err
-}
-
-// validateRemovedAddresses refuses an update that removes addresses in use from a pool. was is nil for a new pool.
-func (h *Handler) validateRemovedAddresses(ctx context.Context, is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (verdict, error) {
-	if was == nil {
-		return verdict{}, nil
-	}
-	dropped := AddressesRemovedFromPool(is, was)
-	if isEmpty(dropped) {
-		return verdict{}, nil
-	}
-	holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
-	if err != nil {
-		return verdict{}, err
-	}
-	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload)
-	v := verdict{errs: removedAddressInUseErrors(is, staying)}
-	if len(leaving) > 0 {
-		v.warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
-	}
-	return v, nil
-}
-
-func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {
-	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
-		return verdict{}, nil
-	}
-	pools, err := h.reader.listPools(ctx)
-	if err != nil {
-		return verdict{}, err
-	}
-	subnets, _, err := h.listSubnets(ctx)
-	for _, s := range subnets { // A reservation also keeps addresses from future automatic pools.
-		pools = append(pools, *subnetAsPool(s))
-	}
-	return verdict{ValidateReservedIP(is, was), reservedIPWarnings(is, pools)}, err
-}
-
-func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMultusConfig) (verdict, error) {
-	var others []v2beta1.SpiderMultusConfig
-	_, err := bounded.List(ctx, h.config.CRDs.MultusConfigs(is.Namespace).List, metav1.ListOptions{}, func(other *v2beta1.SpiderMultusConfig) bool {
-		slim := bounded.Meta(&other.ObjectMeta)
-		slim.Annotations = map[string]string{v2beta1.AnnotationDefinitionName: bounded.Name(other.DefinitionName())}
-		others = append(others, v2beta1.SpiderMultusConfig{ObjectMeta: slim})
-		return true
-	})
-	if err != nil {
-		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
-	}
-	definition, err := h.fetchNetworkAttachmentDefinition(ctx, is)
-	if err != nil {
-		return verdict{}, err
-	}
-	unrendered := false
-	if was != nil && was.DefinitionName() != is.DefinitionName() {
-		former, err := h.fetchNetworkAttachmentDefinition(ctx, was)
-		if err != nil {
-			return verdict{}, err
-		}
-		// The name may change only if no NetworkAttachmentDefinition was rendered under the old name. If none
-		// exists yet but the old spec is valid, the controller is about to render it, so it counts as
-		// rendered.
-		if !ownsNetworkAttachmentDefinition(was, former) {
-			unrendered = former != nil || h.config.Render(was) != nil
-		}
-	}
-	errs := multusConfigErrors(is, was, others, definition, h.config.Render, unrendered)
-	specChanged := was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)
-	if h.config.Allow != nil && specChanged {
-		errs = firstErrorPerField(append(errorsForNewFaults(faultsFromMultusConfigCheck(is, h.config.Allow), nil), errs...))
-	}
-	if h.config.Rules.Inject {
-		var before []fault
-		if was != nil {
-			before = faultsFromMultusConfigCheck(was, checkNetworkGroupMembership)
-		}
-		errs = firstErrorPerField(append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, checkNetworkGroupMembership), before)...))
-	}
-	if h.reader.isEmptyDefinition(ctx, definition) {
-		definition = nil // The controller adopts the definition, so there is no reason to warn.
-	}
-	warnings := multusConfigWarnings(is, definition)
-	if specChanged && len(errs) == 0 {
-		warnings = slices.Concat(warnings, h.linkWarnings(ctx, is), h.networkPoolWarnings(ctx, is))
-	}
-	return verdict{errs, warnings}, nil
-}
-
-// fetchNetworkAttachmentDefinition returns the metadata of the NetworkAttachmentDefinition whose name the
-// SpiderMultusConfig asks for, or nil if there is none.
-func (h *Handler) fetchNetworkAttachmentDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
-	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
-	definition, err := h.config.Metadata.Resource(definitions).Namespace(smc.Namespace).Get(ctx, smc.DefinitionName(), metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err), // The object or its kind does not exist.
-		apierrors.IsForbidden(err): // An agent that does not render this kind lacks permission to read it.
-		return nil, nil
-	case err != nil:
-		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, smc.DefinitionName(), err)
-	}
-	return definition, nil
+	response.Patch, response.PatchType = patch, new(admissionv1.PatchTypeJSONPatch)
+	return response, nil
 }

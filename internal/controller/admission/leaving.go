@@ -44,16 +44,17 @@ type addressHolder struct {
 func (r apiReader) splitKeptAndReleasingAddresses(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Evidence) bool) (staying, leaving holderByAddress) {
 	staying, leaving = holderByAddress{}, holderByAddress{}
 	checker := pendingReleaseChecker{apiReader: r, objects: map[string]fetchedObjectOrError{}}
+	checkedSinceRejection := 0
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
-		if len(staying) > 0 {
-			checker.addressesCheckedSinceRejection++
+		if len(staying) > 0 { // One address that stays in use causes the rejection.
+			checkedSinceRejection++
 		}
 		for _, h := range holders[addr] {
 			if !relevant(&h.Evidence) {
 				break
 			}
 			leaves := h.releasing
-			if !leaves && ctx.Err() == nil && checker.addressesCheckedSinceRejection <= maxAddressChecksAfterRejection {
+			if !leaves && ctx.Err() == nil && checkedSinceRejection <= maxAddressChecksAfterRejection {
 				leaves = checker.isAboutToReleaseAddress(ctx, &h.Evidence)
 			}
 			if !leaves {
@@ -74,12 +75,8 @@ type pendingReleaseChecker struct {
 	objects map[string]fetchedObjectOrError
 	// cachedBytes is the size of the fetched objects. Those beyond the size of a page are not kept.
 	cachedBytes int
-	// addressesCheckedSinceRejection counts the addresses examined since the first address that stays in use,
-	// which already causes the request's rejection.
-	addressesCheckedSinceRejection int
 }
 
-// fetchedObjectOrError is a fetched object, or the error from fetching it.
 type fetchedObjectOrError struct {
 	object any
 	err    error

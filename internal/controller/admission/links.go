@@ -15,7 +15,7 @@ import (
 // bondOptionFaults returns a fault for each option of a network's bond that would not take effect.
 func bondOptionFaults(smc *v2beta1.SpiderMultusConfig) (faults []fault) {
 	for _, err := range multus.BondOptionFaults(smc) {
-		faults = append(faults, faultsFromMultusConfigCheck(smc, func(*v2beta1.SpiderMultusConfig) error { return err })...)
+		faults = append(faults, networkFault(smc, err))
 	}
 	return faults
 }
@@ -34,14 +34,22 @@ func linkUseOf(smc *v2beta1.SpiderMultusConfig) (linkUse, bool) {
 	if sub == nil || len(sub.Master) == 0 {
 		return linkUse{}, false
 	}
-	use := linkUse{cniType: smc.Spec.CNIType, parent: sub.Master[0]}
-	if len(sub.Master) > 1 && sub.Bond != nil {
-		use.parent = sub.Bond.Name
-	}
+	use := linkUse{cniType: smc.Spec.CNIType, parent: parentLink(sub)}
 	if sub.VlanID != nil {
 		use.vlan = *sub.VlanID
 	}
 	return use, true
+}
+
+// parentLink returns the name of a network's bond, or else of its master, or "".
+func parentLink(sub *v2beta1.SubInterface) string {
+	switch {
+	case len(sub.Master) > 1 && sub.Bond != nil:
+		return sub.Bond.Name
+	case len(sub.Master) > 0:
+		return sub.Master[0]
+	}
+	return ""
 }
 
 // master returns the name by which other networks can refer to the VLAN, or to the parent if there is no VLAN.

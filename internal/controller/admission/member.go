@@ -122,15 +122,12 @@ func (h *Handler) computeMembershipPatch(ctx context.Context, q *admissionv1.Adm
 // ValidatePoolInSubnets validates a pool against the SpiderSubnets. was is the pool before the update, or nil for a
 // new pool. For an update, only the faults that it adds or makes worse are reported.
 func ValidatePoolInSubnets(is, was *v2beta1.SpiderIPPool, subnets []*v2beta1.SpiderSubnet) field.ErrorList {
-	if was != nil {
-		return errorsForNewFaults(outsideSubnetFaults(is, subnets), outsideSubnetFaults(was, subnets))
-	}
-	if s := subnetWithOtherNetwork(is, subnets); s != nil {
+	if s := subnetWithOtherNetwork(is, subnets); s != nil && was == nil {
 		return field.ErrorList{field.Invalid(field.NewPath("spec", "subnet"), is.Spec.Subnet, fmt.Sprintf(
 			"overlaps subnet %s of SpiderSubnet %q, and is not the same: use %[1]s, or a network beside it. If the network has grown, change the SpiderSubnet first",
 			s.Spec.Subnet, s.Name))}
 	}
-	return errorsForNewFaults(outsideSubnetFaults(is, subnets), nil)
+	return errorsForNewFaults(is, was, func(p *v2beta1.SpiderIPPool) []fault { return outsideSubnetFaults(p, subnets) })
 }
 
 // subnetWithOtherNetwork returns a SpiderSubnet whose network overlaps a pool's network without being equal to it,

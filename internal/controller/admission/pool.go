@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -20,8 +21,9 @@ import (
 //
 // ValidatePool does not check whether an update drops addresses in use, see [AddressesRemovedFromPool].
 func ValidatePool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
+	faultsOf := func(p *v2beta1.SpiderIPPool) []fault { return poolFaults(p, others, r, was != nil) }
 	if was == nil {
-		return errorsForNewFaults(poolFaults(is, others, r, false), nil)
+		return errorsForNewFaults(is, nil, faultsOf)
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
@@ -32,18 +34,15 @@ func ValidatePool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, 
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"pool %q is being deleted and assigns no more addresses: create it again once it is gone. Its pods keep their addresses", is.Name))}
 	}
-	return errorsForNewFaults(poolFaults(is, others, r, true), poolFaults(was, others, r, true))
+	return errorsForNewFaults(is, was, faultsOf)
 }
 
 // AddressesRemovedFromPool returns the addresses that an update removes from a pool. The result is empty if
 // either version is invalid, because its addresses are then unknown.
 func AddressesRemovedFromPool(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
-	before, err := was.Spec.Addresses()
-	if err != nil {
-		return &netipx.IPSet{}
-	}
-	after, err := is.Spec.Addresses()
-	if err != nil {
+	before, errBefore := was.Spec.Addresses()
+	after, errAfter := is.Spec.Addresses()
+	if errBefore != nil || errAfter != nil {
 		return &netipx.IPSet{}
 	}
 	return subtractSet(before, after)
@@ -59,7 +58,10 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 	if err != nil {
 		return append(faults, newFault(err.Error(), field.Invalid(spec.Child("subnet"), p.Spec.Subnet, "want a network like 10.6.0.0/16 or fd00:6::/112")))
 	}
-	faults = append(faults, disabledIPFamilyFaults(p, spec, r)...)
+	if version := p.Spec.Family(); r.disables(version) {
+		faults = append(faults, newFault("family", field.Forbidden(spec.Child("ipVersion"), fmt.Sprintf(
+			"IPv%d is switched off in this cluster: set the chart's value ipam.enableIPv%[1]d to true, or use a subnet of the other family", version))))
+	}
 	addrs, err := p.Spec.Addresses()
 	if err != nil && p.Spec.PerNode != nil {
 		faults = append(faults, newFault(err.Error(), field.Invalid(spec.Child("perNode"), field.OmitValueType{}, err.Error())))
@@ -70,29 +72,17 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 			"gateway is among ips, so that a pod could get the router's address: take it out of ips or put it into excludeIPs")))
 	}
 	for i := range others {
-		if o := &others[i]; o.Name != p.Name && o.DeletionTimestamp == nil {
-			if f, differ := subnetMismatchFault(subnet, o); differ && !alreadyStored {
-				faults = append(faults, f)
-				continue
-			}
-			if alreadyStored || !application.Displaces(p, o) {
-				faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
-			}
+		o := &others[i]
+		if o.Name == p.Name || o.DeletionTimestamp != nil {
+			continue
+		}
+		if f, differ := subnetMismatchFault(subnet, o); differ && !alreadyStored {
+			faults = append(faults, f)
+		} else if alreadyStored || !application.Displaces(p, o) {
+			faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
 		}
 	}
 	return faults
-}
-
-// disabledIPFamilyFaults rejects a pool whose IP family is disabled, because no pod could get an address from it.
-func disabledIPFamilyFaults(p *v2beta1.SpiderIPPool, spec *field.Path, r Rules) []fault {
-	version := p.Spec.Family()
-	enabledIPv4 := version == 4 && !r.NoIPv4
-	enabledIPv6 := version == 6 && !r.NoIPv6
-	if enabledIPv4 || enabledIPv6 {
-		return nil
-	}
-	return []fault{newFault("family", field.Forbidden(spec.Child("ipVersion"), fmt.Sprintf(
-		"IPv%d is switched off in this cluster: set the chart's value ipam.enableIPv%[1]d to true, or use a subnet of the other family", version)))}
 }
 
 // subnetMismatchFault returns a fault if the subnet overlaps the other pool's subnet without being equal to it.
@@ -115,32 +105,27 @@ func addressOverlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2bet
 	if its, err := other.Spec.Prefix(); err != nil || !subnet.Overlaps(its) {
 		return nil
 	}
-	spec := field.NewPath("spec")
 	has, err := other.Spec.Addresses()
-	if err != nil || addrs == nil {
-		return nil
-	}
 	both := intersectSets(addrs, has)
-	if isEmpty(both) {
+	if err != nil || isEmpty(both) {
 		return nil
 	}
 	return []fault{{rule: "ips " + other.Name, addrs: both, toError: func(both *netipx.IPSet) *field.Error {
 		verb, them, instead := "are", "them", ""
-		if isSingleAddress(both) {
+		if v2beta1.Count(both) == 1 {
 			verb, them = "is", "it"
 		}
 		if isEmpty(subtractSet(has, addrs)) {
 			instead = fmt.Sprintf(". If this pool is to replace pool %s, delete that one first: its pods keep their addresses", other.Name)
 		}
-		return field.Invalid(spec.Child("ips"), formatRanges(both), fmt.Sprintf(
+		return field.Invalid(field.NewPath("spec", "ips"), formatRanges(both), fmt.Sprintf(
 			"%s also in pool %q: take %s out of one of the two pools, or exclude %[3]s there with excludeIPs%s", verb, other.Name, them, instead))
 	}}}
 }
 
 // duplicateRouteFaults finds two routes to one network in different notations. The schema compares
 // only the text.
-func duplicateRouteFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
-	var faults []fault
+func duplicateRouteFaults(p *v2beta1.SpiderIPPool, spec *field.Path) (faults []fault) {
 	var seen []netip.Prefix
 	for i, r := range p.Spec.Routes {
 		dst, err := netip.ParsePrefix(r.Dst)
@@ -161,8 +146,7 @@ func duplicateRouteFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 // labelSelectorFaults finds invalid label keys and values in the pool's selectors. A fault is identified by the
 // selector's name, because its message is not stable: the message names an arbitrary one of several invalid
 // labels.
-func labelSelectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
-	var faults []fault
+func labelSelectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) (faults []fault) {
 	for _, s := range []struct {
 		name     string
 		selector *metav1.LabelSelector
@@ -177,4 +161,109 @@ func labelSelectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 		}
 	}
 	return faults
+}
+
+func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {
+	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
+		return verdict{}, nil
+	}
+	if errs := automaticPoolEditErrors(is, was); len(errs) > 0 && h.config.Subnets.MakesPools() {
+		return verdict{errs: errs}, nil
+	}
+	others, err := h.reader.listPools(ctx)
+	if err != nil {
+		return verdict{}, err
+	}
+	subnets, _, err := h.listSubnets(ctx)
+	if err != nil {
+		return verdict{}, err
+	}
+	if errs := append(ValidatePoolInSubnets(is, was, subnets), ValidatePool(is, was, others, h.config.Rules)...); len(errs) > 0 {
+		return verdict{errs: errs}, nil
+	}
+	var v verdict
+	if was == nil {
+		v, err = h.validateDisplacement(ctx, is, others)
+	} else {
+		v, err = h.validateRemovedAddresses(ctx, is, was, others)
+	}
+	if err != nil || len(v.errs) > 0 {
+		return v, err
+	}
+	reserved, err := h.reader.listReservedAddresses(ctx)
+	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
+		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was))}, err
+}
+
+// validateRemovedAddresses refuses an update that removes addresses in use from a pool.
+func (h *Handler) validateRemovedAddresses(ctx context.Context, is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (verdict, error) {
+	dropped := AddressesRemovedFromPool(is, was)
+	if isEmpty(dropped) {
+		return verdict{}, nil
+	}
+	holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
+	if err != nil {
+		return verdict{}, err
+	}
+	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload)
+	v := verdict{errs: removedAddressInUseErrors(is, staying)}
+	if len(leaving) > 0 {
+		v.warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
+	}
+	return v, nil
+}
+
+// poolWarnings returns warnings about fields of a valid pool that have no effect. reserved holds the
+// addresses of all SpiderReservedIPs.
+func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserved *netipx.IPSet) []string {
+	listed, errListed := addressesBeforeExclusion(p)
+	left, errLeft := p.Spec.Addresses()
+	if errListed != nil || errLeft != nil {
+		return nil
+	}
+	var warnings []string
+	switch {
+	case isEmpty(listed):
+		return []string{"spec.ips is empty: no pod gets an address of this pool"}
+	case isEmpty(left):
+		warnings = append(warnings, "spec.excludeIPs leaves no address of spec.ips that a pod can have: no pod gets one of this pool")
+	case isEmpty(subtractSet(left, reserved)):
+		warnings = append(warnings, "SpiderReservedIPs have every address of this pool: no pod gets one")
+	}
+	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others))
+}
+
+// uselessExclusionWarnings warns about each item of spec.excludeIPs that has none of the listed addresses.
+func uselessExclusionWarnings(p *v2beta1.SpiderIPPool, listed *netipx.IPSet) (warnings []string) {
+	for _, item := range p.Spec.ExcludeIPs {
+		if excluded, err := v2beta1.ParseRanges([]string{item}); err == nil && isEmpty(intersectSets(excluded, listed)) {
+			warnings = append(warnings, fmt.Sprintf("spec.excludeIPs: %s is not among spec.ips, so it excludes nothing", item))
+		}
+	}
+	return warnings
+}
+
+func addressesBeforeExclusion(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+	if p.Spec.PerNode != nil {
+		return (&v2beta1.IPPoolSpec{Subnet: p.Spec.Subnet, PerNode: p.Spec.PerNode}).Addresses()
+	}
+	return v2beta1.ParseRanges(p.Spec.IPs)
+}
+
+// subnetMismatchWarnings warns if the subnet of p overlaps the subnet of another pool without being equal to it.
+func subnetMismatchWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
+	subnet, err := p.Spec.Prefix()
+	if err != nil {
+		return nil
+	}
+	var differ []string
+	for i := range others {
+		if _, ok := subnetMismatchFault(subnet, &others[i]); ok && others[i].Name != p.Name && others[i].DeletionTimestamp == nil {
+			differ = append(differ, fmt.Sprintf("%s (%s)", others[i].Name, others[i].Spec.Subnet))
+		}
+	}
+	if len(differ) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, joinFirstNames(differ))}
 }

@@ -17,8 +17,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
@@ -72,7 +72,7 @@ func (h *Handler) unknownNamespaceWarnings(ctx context.Context, is, was *v2beta1
 		}
 	}
 	if len(unknown) > 0 {
-		warnings = append(warnings, fmt.Sprintf("spec.namespaceName names %s, and there is no such namespace yet: create it, or correct the name", holder.JoinFirstNames(unknown, maxNamesPerMessage)))
+		warnings = append(warnings, fmt.Sprintf("spec.namespaceName names %s, and there is no such namespace yet: create it, or correct the name", joinFirstNames(unknown)))
 	}
 	return warnings
 }
@@ -105,7 +105,7 @@ func (h *Handler) unknownHostnameWarnings(ctx context.Context, is, was *v2beta1.
 		return nil
 	}
 	return []string{fmt.Sprintf("spec.nodeAffinity of pool %s names %s, and no node has that label %s: kubectl get nodes -L %[3]s shows the values",
-		is.Name, holder.JoinFirstNames(unknown, maxNamesPerMessage), corev1.LabelHostname)}
+		is.Name, joinFirstNames(unknown), corev1.LabelHostname)}
 }
 
 // networkPoolWarnings warns about the pools that a valid SpiderMultusConfig names, and that do not exist.
@@ -114,11 +114,7 @@ func (h *Handler) networkPoolWarnings(ctx context.Context, smc *v2beta1.SpiderMu
 		return h.configPoolWarnings(ctx, "spec.customCNI", smc.Spec.CustomCNI)
 	}
 	block, pools := poolsOfNetwork(&smc.Spec)
-	hasIPAM := !smc.Spec.DisableIPAM
-	if ipam := smc.Spec.IPAM; ipam != nil && ipam.Enabled != nil {
-		hasIPAM = *ipam.Enabled
-	}
-	if pools == nil || !hasIPAM {
+	if pools == nil || !multus.HasIPAM(&smc.Spec) {
 		return nil
 	}
 	return h.missingPoolWarnings(ctx, "spec."+block+".ippools.ipv%d", pools.IPv4, pools.IPv6)
@@ -173,9 +169,8 @@ func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, i
 	for _, family := range []struct {
 		version int64
 		names   []string
-		isOff   bool
-	}{{4, ipv4, h.config.Rules.NoIPv4}, {6, ipv6, h.config.Rules.NoIPv6}} {
-		if family.isOff {
+	}{{4, ipv4}, {6, ipv6}} {
+		if h.config.Rules.disables(family.version) {
 			continue
 		}
 		missing := slices.DeleteFunc(slices.Clone(family.names[:min(len(family.names), maxCheckedPools)]), func(name string) bool {
@@ -188,7 +183,7 @@ func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, i
 		})
 		if len(missing) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s names %s, and there is no such pool yet: create the SpiderIPPool or correct the name, or pods that name no pool get no address",
-				fmt.Sprintf(where, family.version), holder.JoinFirstNames(missing, maxNamesPerMessage)))
+				fmt.Sprintf(where, family.version), joinFirstNames(missing)))
 		}
 	}
 	return warnings
@@ -196,11 +191,15 @@ func (h *Handler) missingPoolWarnings(ctx context.Context, where string, ipv4, i
 
 func (r apiReader) poolsByName(ctx context.Context) (forecast.PoolsByName, error) {
 	listed, err := r.listPools(ctx)
+	return indexByName(listed), err
+}
+
+func indexByName(pools []v2beta1.SpiderIPPool) forecast.PoolsByName {
 	byName := forecast.PoolsByName{}
-	for i := range listed {
-		byName[listed[i].Name] = &listed[i]
+	for i := range pools {
+		byName[pools[i].Name] = &pools[i]
 	}
-	return byName, err
+	return byName
 }
 
 // namingNetworkWarnings warns if a name or pattern in a network matches no pool any more once a pool is deleted.
@@ -210,10 +209,7 @@ func (h *Handler) namingNetworkWarnings(ctx context.Context, deleted *v2beta1.Sp
 	}
 	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
 	defer cancel()
-	version, others := deleted.Spec.Family(), forecast.PoolsByName{}
-	for i := range all {
-		others[all[i].Name] = &all[i]
-	}
+	version, others := deleted.Spec.Family(), indexByName(all)
 	delete(others, deleted.Name)
 	var naming []string
 	_, _ = bounded.List(ctx, h.config.Kube.Networks(metav1.NamespaceAll).List, metav1.ListOptions{}, func(n *nadv1.NetworkAttachmentDefinition) bool {
@@ -227,5 +223,5 @@ func (h *Handler) namingNetworkWarnings(ctx context.Context, deleted *v2beta1.Sp
 	if len(naming) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the pool is still named by network %s: name another pool there, or its new pods get no address", holder.JoinFirstNames(naming, maxNamesPerMessage))}
+	return []string{fmt.Sprintf("the pool is still named by network %s: name another pool there, or its new pods get no address", joinFirstNames(naming))}
 }

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -26,4 +27,33 @@ func ValidateReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
 			"IPv%d cannot be changed to IPv%d: create another SpiderReservedIP for IPv%[2]d", before, after))}
 	}
 	return nil
+}
+
+func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {
+	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
+		return verdict{}, nil
+	}
+	pools, err := h.reader.listPools(ctx)
+	if err != nil {
+		return verdict{}, err
+	}
+	subnets, _, err := h.listSubnets(ctx)
+	for _, s := range subnets { // A reservation also keeps addresses from future automatic pools.
+		pools = append(pools, *subnetAsPool(s))
+	}
+	return verdict{ValidateReservedIP(is, was), reservedIPWarnings(is, pools)}, err
+}
+
+// reservedIPWarnings warns if none of a SpiderReservedIP's addresses is in any pool.
+func reservedIPWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool) []string {
+	addrs, err := r.Spec.Addresses()
+	if err != nil || isEmpty(addrs) {
+		return nil
+	}
+	for i := range pools {
+		if its, err := addressesBeforeExclusion(&pools[i]); err == nil && !isEmpty(intersectSets(addrs, its)) {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("spec.ips: no pool has %s, so nothing is reserved until one does", formatRanges(addrs))}
 }

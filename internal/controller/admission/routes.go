@@ -12,12 +12,13 @@ import (
 
 // mutations lists what is done to the requests at [PathMutate].
 func (h *Handler) mutations() routes {
+	subnetErrors := func(s *v2beta1.SpiderSubnet) field.ErrorList { return poolErrorsBeforeSchemaCheck(subnetAsPool(s)) }
 	return routes{
 		{isPodCreation, h.injectNetworks},
-		{writeOf("spiderippools"), defaulting(decoding(defaultsOfPool), h.computeMembershipPatch, h.computeExportPatch)},
-		{writeOf("spidersubnets"), defaulting(decoding(defaultsOfSubnet))},
-		{writeOf("spiderreservedips"), defaulting(decoding(defaultsOfReservedIP))},
-		{writeOf("spidermultusconfigs"), defaulting(decoding(h.defaultsOfNetwork))},
+		{writeOf("spiderippools"), defaulting(decoding(PoolDefaultsPatch, poolErrorsBeforeSchemaCheck), h.computeMembershipPatch, h.computeExportPatch)},
+		{writeOf("spidersubnets"), defaulting(decoding(SubnetDefaultsPatch, subnetErrors))},
+		{writeOf("spiderreservedips"), defaulting(decoding(ReservedIPDefaultsPatch, nil))},
+		{writeOf("spidermultusconfigs"), defaulting(decoding(h.networkDefaultsPatch, nil))},
 		{isSpiderpoolCreateOrUpdate, defaulting(func([]byte) ([]Operation, field.ErrorList) { return nil, nil })},
 	}
 }
@@ -31,12 +32,12 @@ func (h *Handler) validations() routes {
 		{isPodOrStatefulSetRequest, judging(h.validateWorkload)},
 		{isControllerWrite, validating(h.validateControllerWrite)},
 		{writeOf("spiderippools"), validating(h.validatePool)},
-		{deletionOf("spiderippools"), h.warnAboutPoolDeletion},
+		{deletionOf("spiderippools"), deleting(h.warnAboutPoolDeletion)},
 		{writeOf("spidersubnets"), validating(h.validateSubnet)},
-		{deletionOf("spidersubnets"), h.reviewSubnetDeletion},
+		{deletionOf("spidersubnets"), deleting(h.reviewSubnetDeletion)},
 		{writeOf("spiderreservedips"), validating(h.validateReservedIP)},
 		{writeOf("spidermultusconfigs"), validating(h.validateNetwork)},
-		{isNetworkDeletion, judging(h.warnAboutNetworkDeletion)},
+		{isNetworkDeletion, deleting(h.warnAboutNetworkDeletion)},
 		{requestFor("network-attachment-definitions"), validating(h.validateDefinition)},
 		{requestFor("networkpolicies"), judging(h.warnAboutPolicy)},
 	}
@@ -130,17 +131,22 @@ func withoutErrorsOf(stored, errs field.ErrorList) field.ErrorList {
 	})
 }
 
-func decoding[T any](defaults func(*T) ([]Operation, field.ErrorList)) defaultsFunc {
+// decoding returns the defaults of an object that can be decoded, and in which check finds no error. check may be nil.
+func decoding[T any](defaults func(*T) []Operation, check func(*T) field.ErrorList) defaultsFunc {
 	return func(raw []byte) ([]Operation, field.ErrorList) {
 		object, err := decode[T](raw)
 		if err != nil {
 			return nil, jsonTypeMismatchErrors[T](raw)
 		}
-		return defaults(object)
+		if check != nil {
+			if errs := check(object); len(errs) > 0 {
+				return nil, errs
+			}
+		}
+		return defaults(object), nil
 	}
 }
 
-// judging rejects an object whose verdict has errors.
 func judging(judge func(context.Context, *admissionv1.AdmissionRequest) (verdict, error)) decideFunc {
 	return func(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 		v, err := judge(ctx, q)
@@ -155,4 +161,19 @@ func validating[T any](validate func(ctx context.Context, is, was *T) (verdict, 
 	return judging(func(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
 		return decodeAndValidate(ctx, q, validate)
 	})
+}
+
+// deleting judges the stored object of a request to delete it.
+func deleting[T any](judge func(context.Context, *admissionv1.AdmissionRequest, *T) (verdict, error)) decideFunc {
+	return judging(func(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
+		stored, err := decode[T](q.OldObject.Raw)
+		if err != nil {
+			return verdict{}, err
+		}
+		return judge(ctx, q, stored)
+	})
+}
+
+func isPodCreation(q *admissionv1.AdmissionRequest) bool {
+	return q.Resource.Group == "" && q.Resource.Resource == "pods" && q.SubResource == "" && q.Operation == admissionv1.Create
 }

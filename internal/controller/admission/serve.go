@@ -27,7 +27,7 @@ type CertificateKeeper struct {
 func NewCertificateKeeper(client *kube.Clients, namespace string) (*CertificateKeeper, error) {
 	k := &CertificateKeeper{Informer: watch.New(client.Secrets(namespace), &corev1.Secret{}, watch.Options[*corev1.Secret]{Narrow: SelectByObjectName(SecretName)})}
 	// After the Secret is deleted, the last certificate stays in use.
-	return k, k.Informer.On(func(_, is *corev1.Secret) { k.loadCertificate(is) }, func(*corev1.Secret) {})
+	return k, k.Informer.On(func(_, is *corev1.Secret) { k.loadCertificate(is) }, nil)
 }
 
 // SelectByObjectName returns an option that restricts a list or watch to the object with this name. An RBAC

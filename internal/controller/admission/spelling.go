@@ -51,7 +51,8 @@ func Respell(raw []byte) Respelled {
 	routes, _ := r.spec["routes"].([]any)
 	for i := range min(len(routes), maxRoutes) {
 		route, _ := routes[i].(map[string]any)
-		if dst, _ := route["dst"].(string); !isPrefix(dst) { // The schema takes any address of the network here.
+		dst, _ := route["dst"].(string)
+		if _, err := netip.ParsePrefix(dst); err != nil { // The schema takes any address of the network here.
 			r.respellNetwork(route, "dst", at.Child("routes").Index(i))
 		}
 		routers = append(routers, r.respellRouter(route, "gw", at.Child("routes").Index(i), subnet))
@@ -69,11 +70,6 @@ func Respell(raw []byte) Respelled {
 		r.Object, _ = json.Marshal(object) // It was decoded from JSON.
 	}
 	return r
-}
-
-func isPrefix(text string) bool {
-	_, err := netip.ParsePrefix(text)
-	return err == nil
 }
 
 // respellRequest respells the object of a request that changes the addresses of a pool, a subnet or a reservation.

@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
@@ -27,8 +26,7 @@ func subnetAsPool(s *v2beta1.SpiderSubnet) *v2beta1.SpiderIPPool {
 	return &v2beta1.SpiderIPPool{Spec: *s.Spec.AsPool()}
 }
 
-// SubnetDefaultsPatch returns the JSON Patch that adds a SpiderSubnet's missing defaults: spec.ipVersion and
-// [LabelSubnetCIDR].
+// SubnetDefaultsPatch returns the JSON Patch that adds the missing spec.ipVersion and [LabelSubnetCIDR].
 func SubnetDefaultsPatch(s *v2beta1.SpiderSubnet) []Operation {
 	if s.DeletionTimestamp != nil {
 		return nil
@@ -48,10 +46,7 @@ func SubnetDefaultsPatch(s *v2beta1.SpiderSubnet) []Operation {
 // include the SpiderSubnet itself, and objects that are being deleted are ignored. was is the SpiderSubnet before
 // the update, or nil for a new one. For an update, only the faults that it adds or makes worse are reported.
 func ValidateSubnet(is, was *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
-	if was == nil {
-		return errorsForNewFaults(subnetFaults(is, others, pools, r, false), nil)
-	}
-	return errorsForNewFaults(subnetFaults(is, others, pools, r, true), subnetFaults(was, others, pools, r, true))
+	return errorsForNewFaults(is, was, func(s *v2beta1.SpiderSubnet) []fault { return subnetFaults(s, others, pools, r, was != nil) })
 }
 
 // subnetFaults returns the rules that a SpiderSubnet violates. Only a stored SpiderSubnet may overlap a pool's
@@ -126,7 +121,7 @@ func subnetWarnings(is, was *v2beta1.SpiderSubnet, pools []v2beta1.SpiderIPPool)
 	}
 	if outdated := poolsWithOutdatedRouting(is, was, manual); len(outdated) > 0 {
 		warnings = append(warnings, "only automatic pools follow a change of spec.gateway or spec.routes: change it in these pools too: "+
-			holder.JoinFirstNames(outdated, maxNamesPerMessage))
+			joinFirstNames(outdated))
 	}
 	return warnings
 }
@@ -184,14 +179,10 @@ func IsDeletedWithSubnet(p *v2beta1.SpiderIPPool, s *v2beta1.SpiderSubnet) bool 
 
 // reviewSubnetDeletion answers a request to delete a SpiderSubnet, with warnings that say which pools stay. It
 // refuses the request only if Kubernetes would delete pools too.
-func (h *Handler) reviewSubnetDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	s, err := decode[v2beta1.SpiderSubnet](q.OldObject.Raw)
-	if err != nil {
-		return nil, err
-	}
+func (h *Handler) reviewSubnetDeletion(ctx context.Context, q *admissionv1.AdmissionRequest, s *v2beta1.SpiderSubnet) (v verdict, err error) {
 	pools, err := h.reader.listPools(ctx)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
 	var owned, manual, automatic []string
 	for i := range pools {
@@ -207,33 +198,19 @@ func (h *Handler) reviewSubnetDeletion(ctx context.Context, q *admissionv1.Admis
 			manual = append(manual, p.Name)
 		}
 	}
-	if len(owned) > 0 && !orphansDependents(q) {
-		return rejectionResponse(q, field.ErrorList{field.Forbidden(field.NewPath("metadata", "name"), fmt.Sprintf(
+	options, err := decode[metav1.DeleteOptions](q.Options.Raw)
+	orphansPools := err == nil && options.PropagationPolicy != nil && *options.PropagationPolicy == metav1.DeletePropagationOrphan
+	if len(owned) > 0 && !orphansPools {
+		v.errs = append(v.errs, field.Forbidden(field.NewPath("metadata", "name"), fmt.Sprintf(
 			"Kubernetes would also delete the pools that still name this SpiderSubnet as their owner (%s): "+
 				"try again when the controller has removed these references, or run kubectl delete spidersubnet %s --cascade=orphan",
-			holder.JoinFirstNames(owned, maxNamesPerMessage), s.Name))}), nil
+			joinFirstNames(owned), s.Name)))
 	}
-	allowed := &admissionv1.AdmissionResponse{Allowed: true}
 	if len(manual) > 0 {
-		allowed.Warnings = append(allowed.Warnings, "These pools stay as they are, with their addresses, gateway and routes: "+
-			holder.JoinFirstNames(manual, maxNamesPerMessage))
+		v.warnings = append(v.warnings, "These pools stay as they are, with their addresses, gateway and routes: "+joinFirstNames(manual))
 	}
 	if len(automatic) > 0 {
-		allowed.Warnings = append(allowed.Warnings, "These automatic pools stay as long as their applications, and grow no more: "+
-			holder.JoinFirstNames(automatic, maxNamesPerMessage))
+		v.warnings = append(v.warnings, "These automatic pools stay as long as their applications, and grow no more: "+joinFirstNames(automatic))
 	}
-	return allowed, nil
-}
-
-// orphansDependents reports whether a request to delete an object keeps the objects that it owns.
-func orphansDependents(q *admissionv1.AdmissionRequest) bool {
-	options, err := decode[metav1.DeleteOptions](q.Options.Raw)
-	return err == nil && options.PropagationPolicy != nil && *options.PropagationPolicy == metav1.DeletePropagationOrphan
-}
-
-func defaultsOfSubnet(s *v2beta1.SpiderSubnet) ([]Operation, field.ErrorList) {
-	if errs := poolErrorsBeforeSchemaCheck(subnetAsPool(s)); len(errs) > 0 {
-		return nil, errs
-	}
-	return SubnetDefaultsPatch(s), nil
+	return v, nil
 }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"sync"
 
 	"go4.org/netipx"
 	"golang.org/x/sync/errgroup"
@@ -27,9 +26,7 @@ import (
 )
 
 const (
-	// maxSingleReadsBeforeListing limits the requests for checking one pool. If more IPBlocks than this are
-	// needed, all IPBlocks are listed at once. If the SpiderEndpoints of more nodes than this are needed, all
-	// SpiderEndpoints are listed at once.
+	// maxSingleReadsBeforeListing limits the IPBlocks, and the nodes' SpiderEndpoints, that are read one by one for a pool.
 	maxSingleReadsBeforeListing = 256
 	// maxConcurrentReads is how many reads of blocks or endpoints run in parallel.
 	maxConcurrentReads = 8
@@ -47,11 +44,9 @@ func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.PoolScope
 	otherPools := map[string]bool{}
 	otherAddrs := modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range allPools {
-			if allPools[i].Name == pool {
-				continue
-			}
-			otherPools[allPools[i].Name] = true
-			if addrs, err := allPools[i].Spec.Addresses(); err == nil {
+			if other := &allPools[i]; other.Name != pool {
+				otherPools[other.Name] = true
+				addrs, _ := other.Spec.Addresses() // An invalid pool has none.
 				b.AddSet(addrs)
 			}
 		}
@@ -96,16 +91,18 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope h
 	})
 	nodes, releasing := map[string]bool{}, map[netip.Addr]bool{}
 	for _, b := range records.Blocks {
-		for _, node := range nodesLeasingAddresses(&b.Block, unpinned) {
-			nodes[node] = true
+		for _, l := range b.Block.Leases {
+			for offset := range l.Addrs.Offsets() {
+				if unpinned.Contains(b.Block.Addr(offset)) {
+					nodes[l.Node.Name] = true
+				}
+			}
 		}
 		for _, p := range b.Block.Pins {
 			releasing[p.Addr] = p.Releasing
 		}
 	}
-	err = r.eachEndpointOnNodes(ctx, slices.Sorted(maps.Keys(nodes)), scope, func(e *v2beta1.SpiderEndpoint) {
-		addEndpointIfInScope(&records, holder.NewEndpoint(e), scope)
-	})
+	records.Endpoints, err = r.listEndpointsOnNodes(ctx, slices.Sorted(maps.Keys(nodes)), scope)
 	all := map[netip.Addr][]addressHolder{}
 	table := holder.Find(records, holder.PolicyForWebhookAddressCheck(scope))
 	for addr := range table.Holders() {
@@ -116,21 +113,11 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope h
 	return all, err
 }
 
-// addEndpointIfInScope adds a SpiderEndpoint to the records if it has an address from the scope's pool or
-// among the scope's addresses. Dropping all others saves memory when the whole cluster's SpiderEndpoints are
-// listed.
-func addEndpointIfInScope(records *holder.ClusterObjects, endpoint *holder.Endpoint, scope holder.PoolScope) {
-	inScope := func(e holder.Evidence) bool { return e.Pool == scope.Pool || scope.Addresses.Contains(e.Addr) }
-	if slices.ContainsFunc(endpoint.Evidence, inScope) {
-		records.Endpoints = append(records.Endpoints, endpoint)
-	}
-}
-
 // fetchBlocksWithPins returns the IPBlocks that contain the scope's addresses, and thus their pins. An
 // address that is pinned beyond its pod's lifetime may be in two pools. In that case the pod's SpiderEndpoint
 // is fetched too, because it says which pool the address came from.
 func (r apiReader) fetchBlocksWithPins(ctx context.Context, scope holder.PoolScope) (records holder.ClusterObjects, err error) {
-	if records.Blocks, err = r.fetchBlocks(ctx, scope.Addresses, scope); err != nil || scope.InOtherPool == nil {
+	if records.Blocks, err = r.fetchBlocks(ctx, scope); err != nil || scope.InOtherPool == nil {
 		return records, err
 	}
 	endpoints := map[string]*holder.Endpoint{}
@@ -169,22 +156,15 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 	if err != nil {
 		return nil, err
 	}
-	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) { addEndpointIfInScope(&records, holder.NewEndpoint(e), scope) })
-	return keepOnlyWorkloadHolders(maps.Collect(holder.Find(records, holder.PolicyForPoolDeletionWarning(scope)).Holders())), err
-}
-
-// keepOnlyWorkloadHolders keeps only the addresses of pods and virtual machines in the map, and returns the
-// map. It removes the addresses of nodes and of hosts outside the cluster.
-func keepOnlyWorkloadHolders(holders holderByAddress) holderByAddress {
-	maps.DeleteFunc(holders, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
-	return holders
+	records.Endpoints, err = r.listEndpoints(ctx, "", scope)
+	users := maps.Collect(holder.Find(records, holder.PolicyForPoolDeletionWarning(scope)).Holders())
+	maps.DeleteFunc(users, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
+	return users, err
 }
 
 // isHeldByWorkload reports whether the holder of an address is a pod or a virtual machine, rather than a node
 // or a host outside the cluster.
-func isHeldByWorkload(c *holder.Evidence) bool {
-	return !c.Holder.EndsWithLease()
-}
+func isHeldByWorkload(c *holder.Evidence) bool { return !c.Holder.EndsWithLease() }
 
 // PodsUsingPool returns the pods that use an address of the pool. others are the other pools of its subnet.
 //
@@ -198,8 +178,7 @@ func PodsUsingPool(ctx context.Context, kinds *crds.Clients, pool *v2beta1.Spide
 	return names, err
 }
 
-// removedAddressInUseErrors returns the error for a pool update that drops addresses in use, or nil if users
-// is empty.
+// removedAddressInUseErrors returns the error for a pool update that drops the addresses of users, if there are any.
 func removedAddressInUseErrors(pool *v2beta1.SpiderIPPool, users holderByAddress) field.ErrorList {
 	if len(users) == 0 {
 		return nil
@@ -232,7 +211,7 @@ func formatHolders(users holderByAddress) string {
 		c := users[addr]
 		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
 	}
-	return holder.JoinFirstNames(named, maxNamesPerMessage)
+	return joinFirstNames(named)
 }
 
 // listPools returns all pools, without their status.
@@ -240,14 +219,11 @@ func (r apiReader) listPools(ctx context.Context) ([]v2beta1.SpiderIPPool, error
 	return r.listPoolsWithLabels(ctx, "")
 }
 
-// listPoolsWithLabels returns the pools that match a label selector, without their status.
 func (r apiReader) listPoolsWithLabels(ctx context.Context, selector string) ([]v2beta1.SpiderIPPool, error) {
 	var pools []v2beta1.SpiderIPPool
 	options := metav1.ListOptions{Limit: poolsPerListPage, LabelSelector: selector}
 	err := kube.ForEachListed(ctx, r.kinds.IPPools().List, options, func(p *v2beta1.SpiderIPPool) {
-		slim := *p
-		slim.Status = v2beta1.IPPoolStatus{}
-		pools = append(pools, slim)
+		pools = append(pools, v2beta1.SpiderIPPool{TypeMeta: p.TypeMeta, ObjectMeta: p.ObjectMeta, Spec: p.Spec})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list pools: %w", err)
@@ -255,7 +231,6 @@ func (r apiReader) listPoolsWithLabels(ctx context.Context, selector string) ([]
 	return pools, nil
 }
 
-// listReservedAddresses returns the addresses of all SpiderReservedIPs.
 func (r apiReader) listReservedAddresses(ctx context.Context) (*netipx.IPSet, error) {
 	list, err := r.kinds.ReservedIPs().List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -263,19 +238,19 @@ func (r apiReader) listReservedAddresses(ctx context.Context) (*netipx.IPSet, er
 	}
 	return modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range list.Items {
-			if addrs, _ := list.Items[i].Spec.Addresses(); addrs != nil && list.Items[i].DeletionTimestamp == nil {
+			if addrs, _ := list.Items[i].Spec.Addresses(); list.Items[i].DeletionTimestamp == nil {
 				b.AddSet(addrs)
 			}
 		}
 	}), nil
 }
 
-// fetchBlocks returns the existing blocks that contain an address in addrs.
-func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope holder.PoolScope) ([]*ipblock.Object, error) {
+// fetchBlocks returns the existing blocks that contain an address of the scope.
+func (r apiReader) fetchBlocks(ctx context.Context, scope holder.PoolScope) ([]*ipblock.Object, error) {
 	var prefixes []netip.Prefix
-	for p := range ipblock.BlocksOverlapping(addrs) {
+	for p := range ipblock.BlocksOverlapping(scope.Addresses) {
 		if prefixes = append(prefixes, p); prefersClusterWideList(scope, len(prefixes)) {
-			return r.listBlocks(ctx, addrs)
+			return r.listBlocks(ctx, scope.Addresses)
 		}
 	}
 	blocks := make([]*ipblock.Object, len(prefixes))
@@ -313,50 +288,39 @@ func (r apiReader) listBlocks(ctx context.Context, addrs *netipx.IPSet) ([]*ipbl
 	return blocks, nil
 }
 
-// nodesLeasingAddresses returns the names of the nodes that lease an address in the set.
-func nodesLeasingAddresses(b *lease.Block, set *netipx.IPSet) []string {
-	var nodes []string
-	for _, l := range b.Leases {
-		for offset := range l.Addrs.Offsets() {
-			if set.Contains(b.Addr(offset)) {
-				nodes = append(nodes, l.Node.Name)
-				break
-			}
-		}
-	}
-	return nodes
-}
-
-// eachEndpointOnNodes calls f for the SpiderEndpoint of each pod on the nodes. If there are too many nodes to
-// query one by one, it calls f for every SpiderEndpoint in the cluster. The calls are never concurrent. f may
-// see a SpiderEndpoint twice.
-func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope holder.PoolScope, f func(*v2beta1.SpiderEndpoint)) error {
+// listEndpointsOnNodes is listEndpoints for the pods on the nodes. If there are too many nodes to query one by one, it
+// lists the whole cluster.
+func (r apiReader) listEndpointsOnNodes(ctx context.Context, nodes []string, scope holder.PoolScope) ([]*holder.Endpoint, error) {
 	if prefersClusterWideList(scope, len(nodes)) {
-		return r.listEndpoints(ctx, "", f)
+		return r.listEndpoints(ctx, "", scope)
 	}
-	var mu sync.Mutex
+	ofNodes := make([][]*holder.Endpoint, len(nodes))
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentReads)
-	for _, node := range nodes {
-		group.Go(panics.AsError(ctx, "read the endpoints of a node", node, func() error {
-			on := fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
-			return r.listEndpoints(reading, on, func(e *v2beta1.SpiderEndpoint) {
-				mu.Lock()
-				defer mu.Unlock()
-				f(e)
-			})
+	for i, node := range nodes {
+		group.Go(panics.AsError(ctx, "read the endpoints of a node", node, func() (err error) {
+			ofNodes[i], err = r.listEndpoints(reading, fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String(), scope)
+			return err
 		}))
 	}
 	err := group.Wait()
 	if apierrors.IsBadRequest(err) { // Spiderpool's CRD does not support this field selector.
-		return r.listEndpoints(ctx, "", f)
+		return r.listEndpoints(ctx, "", scope)
 	}
-	return err
+	return slices.Concat(ofNodes...), err
 }
 
-func (r apiReader) listEndpoints(ctx context.Context, selector string, f func(*v2beta1.SpiderEndpoint)) error {
-	if err := kube.ForEachListed(ctx, r.kinds.Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: selector}, f); err != nil {
-		return fmt.Errorf("list endpoints (%s): %w", selector, err)
+// listEndpoints returns the selected SpiderEndpoints that have an address from the scope's pool or among the scope's
+// addresses. Dropping all others saves memory when the whole cluster is listed.
+func (r apiReader) listEndpoints(ctx context.Context, selector string, scope holder.PoolScope) (found []*holder.Endpoint, err error) {
+	inScope := func(e holder.Evidence) bool { return e.Pool == scope.Pool || scope.Addresses.Contains(e.Addr) }
+	err = kube.ForEachListed(ctx, r.kinds.Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: selector}, func(stored *v2beta1.SpiderEndpoint) {
+		if e := holder.NewEndpoint(stored); slices.ContainsFunc(e.Evidence, inScope) {
+			found = append(found, e)
+		}
+	})
+	if err != nil {
+		return found, fmt.Errorf("list endpoints (%s): %w", selector, err)
 	}
-	return nil
+	return found, nil
 }
