@@ -13,11 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
-	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
@@ -52,11 +53,10 @@ type Controller struct {
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
-	// reader is created by the first call of [Controller.factsReader].
-	reader     *admission.FactsReader
-	readerOnce sync.Once
-	// timing configures the leader election.
-	timing electionTiming
+	// factsReader returns the reader with which the webhook judges workloads and places new pods. The webhook runs
+	// it, and shares it with the leader.
+	factsReader func() *admission.FactsReader
+	timing      electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
 	cidrRefreshInterval time.Duration
 	// pinCheckPeriod is how often the pins of single pods are compared with these pods.
@@ -77,19 +77,19 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 }
 
 // New returns a controller that is not running yet, and registers its metrics with the daemon.
-func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
-	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
-	d.Metrics.MustRegister(clusterMetrics)
-	return &Controller{
-		Daemon: d, options: o, config: c, metrics: clusterMetrics,
+func New(d *daemon.Daemon, o Options, conf daemon.Config) *Controller {
+	c := &Controller{
+		Daemon: d, options: o, config: conf, metrics: metrics.NewCluster(conf.Endpoints == daemon.EndpointsForStatefulSetsOnly),
 		timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute, pinCheckPeriod: pins.DefaultCheckPeriod,
 	}
-}
-
-// factsReader returns the reader that the webhook runs, and shares with the leader.
-func (c *Controller) factsReader() *admission.FactsReader {
-	c.readerOnce.Do(func() { c.reader = c.newFactsReader() })
-	return c.reader
+	c.factsReader = sync.OnceValue(func() *admission.FactsReader {
+		return admission.NewFactsReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+			rendered, err := multus.Render(smc)
+			return rendered.Config, err
+		})
+	})
+	d.Metrics.MustRegister(c.metrics)
+	return c
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.
@@ -108,8 +108,7 @@ func (c *Controller) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// checkReady is the readiness check. It returns an error after a restore of etcd, while the agents write the
-// leases in their journals again. The controller stays out of the leader election during that time.
+// checkReady is the readiness check. The controller stays out of the leader election while it fails.
 func (c *Controller) checkReady() error {
 	if c.awaitingReplay.Load() {
 		return restore.ErrReplayingJournals
@@ -146,12 +145,6 @@ func (c *Controller) networkPolicySettings() netpolicy.Settings {
 // admissionRules returns the cluster settings that pools are validated against.
 func (c *Controller) admissionRules() admission.Rules {
 	return admission.Rules{NoIPv4: !c.config.EnableIPv4, NoIPv6: !c.config.EnableIPv6, Inject: c.config.PodResourceInject}
-}
-
-// poolSettings returns the cluster settings that the status of pools depends on.
-func (c *Controller) poolSettings() poolstatus.Settings {
-	facts := c.facts()
-	return poolstatus.Settings{Rules: c.admissionRules(), Selection: facts.Settings, Sources: facts.Sources}
 }
 
 // facts returns those facts of a forecast that are the same for all pods.

@@ -43,8 +43,10 @@ func (c *Controller) duties(term reconcile.Term) []listedDuty {
 	ownerKinds := []gc.OwnerKind{
 		machines.OwnerKind(c.Kube.REST(), conf.Identities().Machines, claims.FindByAddress),
 	}
-	pools := c.poolSettings()
-	pools.Problems = []poolstatus.Problem{numbering.SharedParts}
+	facts := c.facts()
+	pools := poolstatus.Settings{
+		Rules: c.admissionRules(), Selection: facts.Settings, Sources: facts.Sources, Problems: []poolstatus.Problem{numbering.SharedParts},
+	}
 	return []listedDuty{
 		{"gc", always, gc.Config{Identities: conf.Identities(), Kinds: ownerKinds}.Duty},
 		{"finalizers", always, gc.RemoveEndpointFinalizers},

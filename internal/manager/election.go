@@ -159,7 +159,7 @@ func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElecti
 // Update writes the Lease, unless it has changed since the last read. A renewal that is not due yet is
 // skipped.
 func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	if by := l.lastSeenLease.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.timing.renewInterval {
+	if isHeldBy(l.lastSeenLease, record.HolderIdentity) && time.Since(l.lastWrite) < l.timing.renewInterval {
 		return nil
 	}
 	began := time.Now()
@@ -180,7 +180,7 @@ func (l *leaseLock) extendTerm(writeBegan time.Time) {
 // release frees the Lease if it still names this controller, so that the next leader need not wait for it to
 // expire. The term must have ended.
 func (l *leaseLock) release(ctx context.Context) error {
-	if !l.isHeldByThisController(l.lastSeenLease) {
+	if !isHeldBy(l.lastSeenLease, l.identity) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(leaseReleaseTimeout, l.timing.renewDeadline))
@@ -191,7 +191,7 @@ func (l *leaseLock) release(ctx context.Context) error {
 		if apierrors.IsNotFound(err) {
 			return nil
 		}
-		if err != nil || !l.isHeldByThisController(current) {
+		if err != nil || !isHeldBy(current, l.identity) {
 			return err
 		}
 		now := metav1.Now()
@@ -209,8 +209,8 @@ func (l *leaseLock) release(ctx context.Context) error {
 	}
 }
 
-func (l *leaseLock) isHeldByThisController(lease *coordinationv1.Lease) bool {
-	return lease != nil && lease.Spec.HolderIdentity != nil && *lease.Spec.HolderIdentity == l.identity
+func isHeldBy(lease *coordinationv1.Lease, identity string) bool {
+	return lease != nil && lease.Spec.HolderIdentity != nil && *lease.Spec.HolderIdentity == identity
 }
 
 // applyElectionRecord copies the election record into the Lease, and returns the Lease. If the record names a

@@ -61,8 +61,8 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, t reconcile.Term) re
 
 func isStartupTaint(t corev1.Taint) bool { return t.Key == StartupTaint }
 
-// daemonPodsReady reports whether a node is ready for workloads. That requires two things: the agent is among
-// the given pods of the node, and every DaemonSet pod among them has been ready for minPodReadyDuration.
+// daemonPodsReady reports whether the agent is among the pods of a node, and every DaemonSet pod among them has been
+// ready for minPodReadyDuration.
 func daemonPodsReady(pods []corev1.Pod, now time.Time) bool {
 	agent := false
 	for i := range pods {

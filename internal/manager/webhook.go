@@ -27,14 +27,9 @@ const (
 	// webhookTimeout limits the time to read a request and to write its response. It exceeds the time that
 	// the API server waits for the response, which the chart's webhook configurations set.
 	webhookTimeout = 30 * time.Second
-	// firstCertificateCheckDelay is the delay between the webhook's start and the first check of its certificate's
-	// expiry. By then the certificate should exist.
-	firstCertificateCheckDelay = 10 * time.Minute
-	// certificateCheckInterval is how often the expiry of the webhook's certificate is checked after the
-	// first check.
-	certificateCheckInterval = 24 * time.Hour
-	// certificateExpiryWarningPeriod is how long before the certificate expires the controller begins to log
-	// warnings.
+	// These constants time the warnings about the certificate's expiry. By the first check, the certificate should exist.
+	firstCertificateCheckDelay     = 10 * time.Minute
+	certificateCheckInterval       = 24 * time.Hour
 	certificateExpiryWarningPeriod = 90 * 24 * time.Hour
 )
 
@@ -61,15 +56,12 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	defer keeping.Wait()
 	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
 	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
-	factsReader := c.factsReader()
-	keeping.Go(func() { factsReader.Run(ctx) })
+	keeping.Go(func() { c.factsReader().Run(ctx) })
 	for ctx.Err() == nil {
-		err := c.serveWebhook(ctx, keeper, factsReader)
-		if err == nil {
-			continue
+		if err := c.serveWebhook(ctx, keeper); err != nil {
+			c.Log.Warn("the webhook is not served on this node", "err", err)
+			clock.Sleep(ctx, webhookRetryDelay, nil)
 		}
-		c.Log.Warn("the webhook is not served on this node", "err", err)
-		clock.Sleep(ctx, webhookRetryDelay, nil)
 	}
 	return nil
 }
@@ -83,39 +75,22 @@ func (c *Controller) renewCertificate(_ context.Context, t reconcile.Term) recon
 // warnAboutCertificateExpiry logs warnings while the webhook's certificate is missing or expires soon.
 func (c *Controller) warnAboutCertificateExpiry(ctx context.Context, keeper *admission.CertificateKeeper) {
 	for pause := firstCertificateCheckDelay; clock.Sleep(ctx, pause, nil); pause = certificateCheckInterval {
-		if err := checkCertificateExpiry(keeper.End(), c.Now()); err != nil {
-			c.Log.Warn("the webhook's certificate", "err", err)
+		switch end := keeper.End(); {
+		case end.IsZero():
+			c.Log.Warn("the webhook's certificate", "err", errors.New("there is none, so API servers accept every pool: helm upgrade makes one"))
+		case c.Now().After(end.Add(-certificateExpiryWarningPeriod)):
+			c.Log.Warn("the webhook's certificate", "err", fmt.Errorf("it ends at %s: helm upgrade renews it", end.UTC().Format(time.RFC3339)))
 		}
 	}
-}
-
-// checkCertificateExpiry returns an error if the webhook's certificate is missing or has to be replaced soon.
-// notAfter is the certificate's expiry time, or zero if there is no certificate.
-func checkCertificateExpiry(notAfter, now time.Time) error {
-	switch {
-	case notAfter.IsZero():
-		return errors.New("there is none, so API servers accept every pool: helm upgrade makes one")
-	case now.After(notAfter.Add(-certificateExpiryWarningPeriod)):
-		return fmt.Errorf("it ends at %s: helm upgrade renews it", notAfter.UTC().Format(time.RFC3339))
-	}
-	return nil
-}
-
-// newFactsReader returns the reader with which the webhook judges workloads, and places new pods.
-func (c *Controller) newFactsReader() *admission.FactsReader {
-	return admission.NewFactsReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
-		rendered, err := multus.Render(smc)
-		return rendered.Config, err
-	})
 }
 
 func (c *Controller) placementReader() placement.Reader {
 	return placement.Reader{Cluster: c.Cluster, Facts: c.factsReader()}
 }
 
-func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, factsReader *admission.FactsReader) error {
+func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper) error {
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Facts: factsReader, Affinity: c.placementReader().Webhook(), Log: c.Log,
+		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Facts: c.factsReader(), Affinity: c.placementReader().Webhook(), Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err

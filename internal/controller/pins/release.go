@@ -1,5 +1,4 @@
-// Package pins removes the pins of single pods that have ended (release.go), and pins the addresses that endpoints
-// from an export or a backup ask for (awaited.go).
+// Package pins removes the pins of single pods that have ended.
 package pins
 
 import (

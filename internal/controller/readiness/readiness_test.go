@@ -75,7 +75,7 @@ func TestLeaderSaysWhichNodeLacksWhichDaemon(t *testing.T) {
 				c.Put("pods", pod(fmt.Sprint("pod-", i), text))
 			}
 			client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil))
-			nodes, registry := reconcile.NewCache(client.Kube().Nodes(), &corev1.Node{}, nil), prometheus.NewRegistry()
+			nodes, registry := reconcile.NewSlimCache(client.Kube().Nodes(), &corev1.Node{}, nil, nil), prometheus.NewRegistry()
 			ctx, resign := context.WithCancel(t.Context())
 			var running sync.WaitGroup
 			running.Go(func() { nodes.RunWithContext(ctx) })

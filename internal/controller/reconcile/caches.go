@@ -45,6 +45,8 @@ const (
 	IndexEndpointsByBlock = "block"
 	// IndexRequestingEndpoints has the SpiderEndpoints that await their first pod, under its own name as the key.
 	IndexRequestingEndpoints = "requesting"
+	// IndexRequestsByStatefulSet indexes these endpoints by the namespace/name of their StatefulSet.
+	IndexRequestsByStatefulSet = "requests"
 	// IndexAutomaticPoolsBySubnet indexes automatic pools by their SpiderSubnet. Pools also have the index
 	// [application.PoolIndex].
 	IndexAutomaticPoolsBySubnet = "subnet"
@@ -96,7 +98,7 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Subnets: watch.New(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, watch.Options[*v2beta1.SpiderSubnet]{
 			Resync: defaultResyncPeriod, Networks: func(s *v2beta1.SpiderSubnet) []netip.Prefix { return ParseNetwork(s.Spec.Subnet) },
 		}),
-		Coordinators: NewCache(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		Coordinators: watch.New(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{Resync: defaultResyncPeriod}),
 		Networks:     newNetworks(c.Kube()),
 		Events:       kube.NewEventRecorder(ctx, c.Kube(), ""),
 	}
@@ -126,12 +128,7 @@ func (c *Caches) PoolOf(addr netip.Addr) string {
 	return ""
 }
 
-// NewCache returns the cache of all objects that the client lists.
-func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
-	return NewSlimCache(client, example, nil, indexers)
-}
-
-// NewSlimCache is [NewCache] for a kind that tenants write. slim drops what the cache must not keep.
+// NewSlimCache returns the cache of a kind that tenants write. slim drops what the cache must not keep.
 func NewSlimCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, slim func(T), indexers cache.TypedIndexers[T]) watch.Informer[T] {
 	return watch.New(client, example, watch.Options[T]{Resync: defaultResyncPeriod, Slim: slim, Indexers: indexers})
 }
@@ -195,19 +192,14 @@ func subnetOfAutomaticPool(pool *v2beta1.SpiderIPPool) ([]string, error) {
 	return []string{pool.Labels[application.LabelSubnet]}, nil
 }
 
-// pinnedPods returns namespace/name of each pod that has a pinned address in the IPBlock.
-func pinnedPods(b *ipblock.Object) ([]string, error) {
-	var pods []string
+func pinnedPods(b *ipblock.Object) (pods []string, _ error) {
 	for _, p := range b.Block.Pins {
 		pods = append(pods, p.Identity.Namespace+"/"+p.Identity.Pod)
 	}
 	return pods, nil
 }
 
-// pinnedStatefulSets returns namespace/name of each StatefulSet whose pod has a pinned address in the
-// IPBlock. The StatefulSet is derived from the pod's name.
-func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
-	var sets []string
+func pinnedStatefulSets(b *ipblock.Object) (sets []string, _ error) {
 	for _, p := range b.Block.Pins {
 		if name, _, ok := identity.SplitStatefulSetPodName(p.Identity.Pod); ok {
 			sets = append(sets, p.Identity.Namespace+"/"+name)
@@ -216,17 +208,12 @@ func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
 	return sets, nil
 }
 
-// leasingNodeUIDs returns the UIDs of the nodes with a lease in the block.
-func leasingNodeUIDs(b *ipblock.Object) ([]string, error) {
-	var uids []string
+func leasingNodeUIDs(b *ipblock.Object) (uids []string, _ error) {
 	for _, l := range b.Block.Leases {
 		uids = append(uids, l.Node.UID)
 	}
 	return uids, nil
 }
-
-// IndexRequestsByStatefulSet lists the endpoints that await their first pods, by the namespace/name of their StatefulSet.
-const IndexRequestsByStatefulSet = "requests"
 
 func awaitedStatefulSet(e *holder.Endpoint) ([]string, error) {
 	if name, _, ok := identity.SplitStatefulSetPodName(e.Name); ok && cluster.AwaitsFirstPod(&e.Record) {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -105,4 +106,13 @@ func (q Queue[K]) processNextKey(ctx context.Context, log *slog.Logger, reconcil
 		q.Forget(key)
 	}
 	return true
+}
+
+// WrapIfWriteConflict classifies the error of a write that was conditional on a resourceVersion. If the object has
+// changed since it was read, the result wraps [lease.ErrConflict], and the caller should read it again.
+func WrapIfWriteConflict(err error) error {
+	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) {
+		return fmt.Errorf("%w: %w", lease.ErrConflict, err)
+	}
+	return err
 }
