@@ -56,34 +56,31 @@ func NodeUID(path string) (uid string, err error) {
 	return uid, err
 }
 
-// readFile returns the entries of the file at path, and whether the journal is fresh, which means that
-// earlier assignments may be missing. It fails if the file must not be used.
-func readFile(path, nodeUID string) (entries []lease.Entry, fresh bool, err error) {
+// readFile returns the entries of the file at path, and which markers it has. It fails if the file must not be used.
+func readFile(path, nodeUID string) (entries []lease.Entry, fresh, hasHistory bool, err error) {
 	if err := checkReadable(path); err != nil {
-		return nil, false, err
+		return nil, false, false, err
 	}
 	err = withReadOnlyTransaction(path, func(tx *bbolt.Tx) error {
-		if err := checkFormatAndNodeUID(tx, nodeUID); err != nil {
-			return err
+		meta := tx.Bucket(metadataBucketName())
+		if meta == nil || tx.Bucket(entriesBucketName()) == nil {
+			return errNotAJournal
 		}
+		if got := string(meta.Get(formatVersionKey())); got != formatVersion {
+			return fmt.Errorf("%w (%q, not %q)", errUnknownFormat, got, formatVersion)
+		}
+		if got := string(meta.Get(nodeUIDKey())); got != nodeUID {
+			return fmt.Errorf("%w (%s, not %s)", errBelongsToOtherNode, got, nodeUID)
+		}
+		fresh = meta.Get(incompleteMarkerKey()) != nil
+		hasHistory = meta.Get(historyMarkerKey()) != nil
 		entries, err = readEntries(tx)
-		fresh = tx.Bucket(metadataBucketName()).Get(incompleteMarkerKey()) != nil
 		return err
 	})
 	if err != nil {
-		return nil, false, err
+		return nil, false, false, err
 	}
-	return entries, fresh, nil
-}
-
-// hasHistoryMarker reports whether the file at path is a journal with the key [historyMarkerKey].
-func hasHistoryMarker(path string) (marked bool) {
-	err := withReadOnlyTransaction(path, func(tx *bbolt.Tx) error {
-		meta := tx.Bucket(metadataBucketName())
-		marked = meta != nil && meta.Get(historyMarkerKey()) != nil
-		return nil
-	})
-	return err == nil && marked
+	return entries, fresh, hasHistory, nil
 }
 
 // checkReadable reads the whole file to detect I/O errors. bbolt maps the file into memory, where an I/O
@@ -114,20 +111,6 @@ func withReadOnlyTransaction(path string, f func(*bbolt.Tx) error) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
-func checkFormatAndNodeUID(tx *bbolt.Tx, nodeUID string) error {
-	meta := tx.Bucket(metadataBucketName())
-	if meta == nil || tx.Bucket(entriesBucketName()) == nil {
-		return errNotAJournal
-	}
-	if got := string(meta.Get(formatVersionKey())); got != formatVersion {
-		return fmt.Errorf("%w (%q, not %q)", errUnknownFormat, got, formatVersion)
-	}
-	if got := string(meta.Get(nodeUIDKey())); got != nodeUID {
-		return fmt.Errorf("%w (%s, not %s)", errBelongsToOtherNode, got, nodeUID)
 	}
 	return nil
 }
@@ -229,17 +212,14 @@ func changeEntries(tx *bbolt.Tx, f func(*entryWriter) error) error {
 	return meta.Put(checksumKey(), b.checksum.encode())
 }
 
-func (b *entryWriter) drop(k []byte) error {
+// put stores the value of a key, or deletes the key if the value is nil.
+func (b *entryWriter) put(k, v []byte) error {
 	if old := b.bucket.Get(k); old != nil {
 		b.checksum.remove(k, old)
 	}
-	return b.bucket.Delete(k)
-}
-
-func (b *entryWriter) put(r encodedEntry) error {
-	if old := b.bucket.Get(r.key); old != nil {
-		b.checksum.remove(r.key, old)
+	if v == nil {
+		return b.bucket.Delete(k)
 	}
-	b.checksum.add(r.key, r.value)
-	return b.bucket.Put(r.key, r.value)
+	b.checksum.add(k, v)
+	return b.bucket.Put(k, v)
 }

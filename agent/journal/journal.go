@@ -22,12 +22,9 @@ type Journal struct {
 
 var _ lease.Disk = (*Journal)(nil)
 
-type encodedEntry struct{ key, value []byte }
-
 // Load returns all entries in the order of their keys.
-func (j *Journal) Load() ([]lease.Entry, error) {
-	var all []lease.Entry
-	err := j.db.View(func(tx *bbolt.Tx) (err error) {
+func (j *Journal) Load() (all []lease.Entry, err error) {
+	err = j.db.View(func(tx *bbolt.Tx) (err error) {
 		all, err = readEntries(tx)
 		return err
 	})
@@ -66,7 +63,7 @@ func (b *entryWriter) applyPutsAndDrops(puts []lease.Entry, drops []netip.Addr) 
 		if err != nil {
 			return err
 		}
-		if err := b.drop(k); err != nil {
+		if err := b.put(k, nil); err != nil {
 			return fmt.Errorf("drop %s: %w", addr, err)
 		}
 	}
@@ -75,7 +72,7 @@ func (b *entryWriter) applyPutsAndDrops(puts []lease.Entry, drops []netip.Addr) 
 		if err != nil {
 			return err
 		}
-		if err := b.put(encodedEntry{k, v}); err != nil {
+		if err := b.put(k, v); err != nil {
 			return fmt.Errorf("put %s: %w", e.Addr, err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -13,7 +14,6 @@ import (
 // first answers its pending requests.
 const fileLockTimeout = 30 * time.Second
 
-// lockPollInterval is how often [Open] tries to get the lock while another agent holds it.
 const lockPollInterval = 50 * time.Millisecond
 
 // ErrHeld means that another process has the journal open.
@@ -97,17 +97,17 @@ func lockFile(path string, wait time.Duration) (*os.File, error) {
 // reading, and would otherwise break later writes.
 func openWithLockHeld(path, nodeUID string) (*Journal, bool, error) {
 	j := &Journal{path: path}
-	kept, fresh, err := readFile(path, nodeUID)
+	kept, fresh, hasHistory, err := readFile(path, nodeUID)
 	switch {
 	case err == nil:
-		j.changedWithoutHistory = !hasHistoryMarker(path)
+		j.changedWithoutHistory = !hasHistory
 	case errors.Is(err, os.ErrNotExist):
 		fresh = true
 	case isEnvironmentError(err):
 		return nil, false, err
 	default:
 		fresh = true
-		if j.setAsideErr, err = renameUnusableFile(path, err, time.Now()); err != nil {
+		if j.setAsideErr, err = renameUnusableFile(path, err); err != nil {
 			return nil, false, err
 		}
 	}
@@ -120,19 +120,12 @@ func openWithLockHeld(path, nodeUID string) (*Journal, bool, error) {
 // isEnvironmentError reports whether an error comes from the system or another process, and not from the
 // content of the file.
 func isEnvironmentError(err error) bool {
-	for _, e := range []error{
-		ErrHeld, os.ErrPermission, syscall.EROFS, syscall.EMFILE, syscall.ENFILE,
-		syscall.ENOMEM, syscall.ENOTDIR, syscall.EIO,
-	} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	causes := []error{ErrHeld, os.ErrPermission, syscall.EROFS, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOTDIR, syscall.EIO}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // renameUnusableFile renames an unusable journal file. The new name contains the reason and the time.
-func renameUnusableFile(path string, reason error, now time.Time) (*SetAsideError, error) {
+func renameUnusableFile(path string, reason error) (*SetAsideError, error) {
 	why := "corrupt"
 	switch {
 	case errors.Is(reason, errBelongsToOtherNode):
@@ -140,7 +133,7 @@ func renameUnusableFile(path string, reason error, now time.Time) (*SetAsideErro
 	case errors.Is(reason, errUnknownFormat):
 		why = "format"
 	}
-	to := fmt.Sprintf("%s.%s-%d", path, why, now.Unix())
+	to := fmt.Sprintf("%s.%s-%d", path, why, time.Now().Unix())
 	if err := os.Rename(path, to); err != nil {
 		return nil, fmt.Errorf("set %s aside: %w", path, err)
 	}
@@ -150,8 +143,7 @@ func renameUnusableFile(path string, reason error, now time.Time) (*SetAsideErro
 	return &SetAsideError{Path: path, To: to, Err: reason}, nil
 }
 
-// syncDir calls fsync on the directory that contains path, so that a created or renamed file survives a
-// crash.
+// syncDir calls fsync on the directory that contains path, so that a created or renamed file survives a crash.
 func syncDir(path string) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {

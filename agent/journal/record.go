@@ -3,7 +3,6 @@ package journal
 import (
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"net/netip"
@@ -15,7 +14,6 @@ import (
 // cannot read, or would misunderstand. A new optional field is no such change.
 const formatVersion = "1"
 
-// addrKey returns the bbolt key for an address.
 func addrKey(addr netip.Addr) ([]byte, error) {
 	if !addr.IsValid() || addr.Zone() != "" {
 		return nil, fmt.Errorf("%q is no address of a journal entry: want one without zone", addr)
@@ -23,7 +21,6 @@ func addrKey(addr netip.Addr) ([]byte, error) {
 	return addr.AsSlice(), nil
 }
 
-// encodeEntry returns the bbolt key and value for an entry.
 func encodeEntry(e lease.Entry) (k, v []byte, err error) {
 	if k, err = addrKey(e.Addr); err != nil {
 		return nil, nil, err
@@ -48,12 +45,10 @@ func decodeEntry(k, v []byte) (lease.Entry, error) {
 		return lease.Entry{}, fmt.Errorf("record of %s speaks of %s", addr, e.Addr)
 	}
 	if e.State == "" {
-		return lease.Entry{}, fmt.Errorf("record of %s: %w", addr, errEntryWithoutState)
+		return lease.Entry{}, fmt.Errorf("record of %s: it has no state", addr)
 	}
 	return e, nil
 }
-
-var errEntryWithoutState = errors.New("it has no state")
 
 // checksum covers the records in the entries bucket. bbolt's own checksums cover only its two root pages, so
 // bbolt does not notice a page that has lost records. This checksum detects the loss, but does not show which

@@ -59,7 +59,7 @@ func releasedJournal(t *testing.T, release, node string) (path string, want []an
 				if err := json.Unmarshal([]byte(text), &of); err != nil {
 					return err
 				}
-				if err := b.put(encodedEntry{of.Addr.AsSlice(), []byte(text)}); err != nil {
+				if err := b.put(of.Addr.AsSlice(), []byte(text)); err != nil {
 					return err
 				}
 			}
