@@ -40,27 +40,9 @@ type fileLine struct {
 	Suspended bool `json:"suspended,omitempty"`
 }
 
-// historyFile is the state of the file's writer.
-type historyFile struct {
-	path string
-	// wake requests a call of [Recorder.Save].
-	wake chan struct{}
-	// appended counts the changes since the file was last replaced. The Recorder's mutex guards it.
-	appended int
-}
-
-// loadFile restores the assignments from the readable lines of the file, and reports whether all lines were
-// readable.
-func (r *Recorder) loadFile() (complete bool) {
-	err := r.readLines()
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		r.config.Log.Warn("the history of addresses is damaged, and lacks some earlier pods", "path", r.file.path, "err", err)
-	}
-	return err == nil
-}
-
-func (r *Recorder) readLines() error {
-	f, err := os.OpenFile(r.file.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // A named pipe must not block the start.
+// loadFile restores the assignments from the readable lines of the file. It fails unless all lines were readable.
+func (r *Recorder) loadFile() error {
+	f, err := os.OpenFile(r.config.Path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // A named pipe must not block the start.
 	if err != nil {
 		return err
 	}
@@ -88,13 +70,13 @@ func (r *Recorder) readLines() error {
 
 // queueForFile notes the new state of an assignment for the next write of the file. The caller holds r.mu.
 func (r *Recorder) queueForFile(a *openAssignment) {
-	r.file.appended++
-	if r.mustRewrite = r.mustRewrite || r.file.appended > maxAppendedLines; r.mustRewrite {
+	r.appended++
+	if r.mustRewrite = r.mustRewrite || r.appended > maxAppendedLines; r.mustRewrite {
 		r.unsaved = nil
 	} else {
 		r.unsaved = append(r.unsaved, fileLine{a.Record, a.suspended})
 	}
-	clock.Wake(r.file.wake)
+	clock.Wake(r.wake)
 }
 
 // Run writes each change to the file, until ctx ends. It logs the first of a series of failures, and retries.
@@ -127,7 +109,7 @@ func (r *Recorder) saveUntilDone(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-r.file.wake:
+		case <-r.wake:
 		}
 	}
 }
@@ -136,9 +118,9 @@ func (r *Recorder) saveUntilDone(ctx context.Context) {
 func (r *Recorder) Save() (err error) {
 	switch header, lines := r.takeUnsavedLines(); {
 	case header != nil:
-		err = replaceFile(r.file.path, header, lines)
+		err = replaceFile(r.config.Path, header, lines)
 	case len(lines) > 0:
-		err = writeLines(r.file.path, os.O_APPEND, nil, lines)
+		err = writeLines(r.config.Path, os.O_APPEND, nil, lines)
 	}
 	if err != nil {
 		r.mu.Lock()
@@ -156,7 +138,7 @@ func (r *Recorder) takeUnsavedLines() (header *fileHeader, lines []fileLine) {
 	if !r.mustRewrite {
 		return nil, lines
 	}
-	r.mustRewrite, r.file.appended = false, 0
+	r.mustRewrite, r.appended = false, 0
 	lines = make([]fileLine, 0, len(r.ended)+len(r.open))
 	for _, record := range r.ended {
 		lines = append(lines, fileLine{Record: record})

@@ -19,9 +19,11 @@ package history
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -53,10 +55,10 @@ type Config struct {
 type Recorder struct {
 	lease.Disk
 	config Config
-	file   historyFile
+	// wake requests a call of [Recorder.Save].
+	wake chan struct{}
 
-	mu sync.Mutex
-	// open holds the assignments that have no line for their release yet.
+	mu   sync.Mutex
 	open map[netip.Addr]*openAssignment
 	// ended holds the latest ended assignments, the oldest first.
 	ended         []assignment.Record
@@ -66,6 +68,8 @@ type Recorder struct {
 	// unsaved holds the changes that the file lacks. If mustRewrite is set, the whole file is outdated instead.
 	unsaved     []fileLine
 	mustRewrite bool
+	// appended counts the changes since the file was last replaced.
+	appended int
 }
 
 // openAssignment is an assignment that has no line for its release yet.
@@ -92,11 +96,12 @@ func New(journal lease.Disk, c Config) (*Recorder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Recorder{
-		Disk: journal, config: c, open: map[netip.Addr]*openAssignment{}, mustRewrite: true,
-		file: historyFile{path: c.Path, wake: make(chan struct{}, 1)},
+	r := &Recorder{Disk: journal, config: c, wake: make(chan struct{}, 1), open: map[netip.Addr]*openAssignment{}, mustRewrite: true}
+	err = r.loadFile()
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		c.Log.Warn("the history of addresses is damaged, and lacks some earlier pods", "path", c.Path, "err", err)
 	}
-	if complete := r.loadFile(); !complete || c.MissedChanges {
+	if err != nil || c.MissedChanges {
 		r.completeSince = r.now()
 	}
 	r.catchUpWithJournal(entries)
