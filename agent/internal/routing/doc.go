@@ -3,11 +3,9 @@
 // pods, and the routes to the pods of other nodes.
 //
 //	network.go   watches the settings, pools and blocks from which the state is computed
-//	problems.go  reports problems to the administrator
-//	sysctls.go   reports kernel settings that make pods lose packets
-//	pacer.go     decides when a problem gets an event
+//	problems.go  reports problems to the administrator, such as kernel settings that make pods lose packets
 //	labels.go    labels this node's routed addresses in their blocks
-//	table.go     computes routes from the labels of all blocks, with cover.go and change.go
+//	table.go     computes routes from the labels of all blocks, with cover.go
 //	sender.go    sends the state to the nodenet container
 //
 // Only one network, the routed network, gets routes: its pods have point-to-point links, and their nodes

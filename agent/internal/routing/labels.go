@@ -29,20 +29,18 @@ const (
 )
 
 // routedAddressClassifier decides which addresses of this node get routes on other nodes. A pod's address
-// gets routes if the pod is on the routed network, whose pods are reached through their nodes. A free address
-// gets routes if its pool is annotated as routed ([v1alpha1.RoutedAnnotation]), so that the routes already
-// exist when a pod starts. For a free address of a pool without the annotation, the previous decision stands.
+// gets routes if the pod is on the routed network. A free address gets routes if its pool is annotated as
+// routed ([v1alpha1.RoutedAnnotation]), so that the routes already exist when a pod starts. For a free address of a pool
+// without the annotation, the previous decision stands.
 type routedAddressClassifier struct {
-	// onRoutedNetwork records for each address whether its current or last pod is on the routed network,
-	// whose pods are reached through their nodes.
+	// onRoutedNetwork records for each address whether its current or last pod is on the routed network.
 	onRoutedNetwork map[netip.Addr]bool
 	// poolAddrs[true] holds the addresses of the pools annotated as routed, and poolAddrs[false] the
 	// addresses of the pools annotated as not routed.
 	poolAddrs map[bool]*netipx.IPSet
 }
 
-// newRoutedAddressClassifier builds an routedAddressClassifier from the journal's entries and the pools.
-// network is the name of the network whose pods get routes.
+// newRoutedAddressClassifier reads the entries of the journal, and the pools. network is the name of the routed network.
 func newRoutedAddressClassifier(
 	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
 	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
@@ -100,13 +98,6 @@ func (n *NodeNetworkReconciler) routedAddresses(b *lease.Block, previous lease.S
 	return previous
 }
 
-// localNextHopAddress returns this node's InternalIP in the block's IP family, which other nodes use as next
-// hop to this node's pods. The address is meaningful only if nodeUID identifies this node, which isThisNode
-// reports.
-func (n *NodeNetworkReconciler) localNextHopAddress(block netip.Prefix, nodeUID string) (via netip.Addr, isThisNode bool) {
-	return nodeInternalIP(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
-}
-
 // cachedNode returns this node's Node object from the informer, or nil if it is not cached.
 func (n *NodeNetworkReconciler) cachedNode() *corev1.Node {
 	node, _ := n.Nodes.Get(n.Node.Name)
@@ -122,8 +113,8 @@ func (n *NodeNetworkReconciler) RunBlockLabelLoop(ctx context.Context) error {
 		return nil
 	}
 	err := errors.Join(
-		n.Blocks.On(func(_, _ *v1alpha1.IPBlock) { clock.Wake(n.relabel) }, func(*v1alpha1.IPBlock) {}),
-		n.Nodes.On(func(_, _ *corev1.Node) { clock.Wake(n.relabel) }, func(*corev1.Node) {}))
+		n.Blocks.On(func(_, _ *v1alpha1.IPBlock) { clock.Wake(n.relabel) }, nil),
+		n.Nodes.On(func(_, _ *corev1.Node) { clock.Wake(n.relabel) }, nil))
 	if err != nil {
 		return err
 	}
@@ -169,7 +160,7 @@ func (n *NodeNetworkReconciler) UpdateBlockLabels(ctx context.Context) error {
 
 // needsRelabel reports whether a block's labels are wrong for the addresses that this node leases.
 func (n *NodeNetworkReconciler) needsRelabel(b *lease.Block, labels map[string]string) bool {
-	via, _ := n.localNextHopAddress(b.Prefix(), n.Node.UID)
+	via := nodeInternalIP(n.cachedNode(), b.Prefix().Addr().Is4())
 	own, was := b.LeasedTo(n.Node.UID), ipblock.RoutedAddressesFromLabels(labels)
 	if changed := n.routedAddresses(b, was) ^ was; changed&own != 0 {
 		return true

@@ -70,8 +70,7 @@ type NodeNetworkReconciler struct {
 	Config
 	sender *DesiredStateSender
 
-	// relabel wakes [NodeNetworkReconciler.RunBlockLabelLoop], which compares the labels of this node's
-	// IPBlocks with the journal.
+	// relabel wakes [NodeNetworkReconciler.RunBlockLabelLoop].
 	relabel chan struct{}
 	usage   atomic.Pointer[routedAddressClassifier]
 }
@@ -81,7 +80,10 @@ type NodeNetworkReconciler struct {
 func New(c Config) *NodeNetworkReconciler {
 	n := &NodeNetworkReconciler{Config: c, sender: NewDesiredStateSender(c.Node.UID), relabel: make(chan struct{}, 1)}
 	if c.Routed != "" {
-		c.Cluster.KeepRoutes(cluster.RouteLabelFuncs{Routed: n.routedAddresses, Via: n.localNextHopAddress})
+		via := func(block netip.Prefix, nodeUID string) (_ netip.Addr, isThisNode bool) {
+			return nodeInternalIP(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
+		}
+		c.Cluster.KeepRoutes(cluster.RouteLabelFuncs{Routed: n.routedAddresses, Via: via})
 	}
 	return n
 }
@@ -93,7 +95,15 @@ func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 	if n.Socket == "" {
 		return n.reportSysctls(ctx, os.DirFS("/proc"))
 	}
-	changed, err := n.watchSubnetsAndCoordinators()
+	changed := make(chan struct{}, 1)
+	poolChanged := func(was, is *v2beta1.SpiderIPPool) {
+		if was == nil || was.Spec.Subnet != is.Spec.Subnet || was.Spec.Gateway != is.Spec.Gateway {
+			clock.Wake(changed)
+		}
+	}
+	err := errors.Join(
+		n.Pools.On(poolChanged, func(*v2beta1.SpiderIPPool) { clock.Wake(changed) }),
+		n.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { clock.Wake(changed) }, func(*v2beta1.SpiderCoordinator) { clock.Wake(changed) }))
 	if err != nil {
 		return err
 	}
@@ -133,19 +143,6 @@ func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// watchSubnetsAndCoordinators returns a channel that is signalled when a pool's subnet or gateway, or a
-// SpiderCoordinator changes.
-func (n *NodeNetworkReconciler) watchSubnetsAndCoordinators() (<-chan struct{}, error) {
-	changed := make(chan struct{}, 1)
-	return changed, errors.Join(
-		n.Pools.On(func(was, is *v2beta1.SpiderIPPool) {
-			if was == nil || was.Spec.Subnet != is.Spec.Subnet || was.Spec.Gateway != is.Spec.Gateway {
-				clock.Wake(changed)
-			}
-		}, func(*v2beta1.SpiderIPPool) { clock.Wake(changed) }),
-		n.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { clock.Wake(changed) }, func(*v2beta1.SpiderCoordinator) { clock.Wake(changed) }))
-}
-
 // syncSubnetsAndCoordinatorSettings passes the coordinator settings and the pools' subnets to the sender.
 // Running pods keep their settings as long as there is no valid SpiderCoordinator that lists the cluster's
 // networks.
@@ -183,8 +180,7 @@ func (n *NodeNetworkReconciler) routableAddresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// watchRoutedBlocks watches the IPBlocks whose addresses need routes, and passes each change to n.sender, until
-// ctx ends.
+// watchRoutedBlocks passes each change of the IPBlocks whose addresses need routes to n.sender, until ctx ends.
 func (n *NodeNetworkReconciler) watchRoutedBlocks(ctx context.Context) {
 	slim := func(b *v1alpha1.IPBlock) { b.ManagedFields, b.Spec.Pins, b.Spec.Summary = nil, nil, v1alpha1.Summary{} }
 	put := func(stored *v1alpha1.IPBlock) {
@@ -233,8 +229,7 @@ func podsFromJournal(entries []lease.Entry) []nodenet.Pod {
 	return pods
 }
 
-// attachmentsFromJournal returns the pod interfaces to which the journal's entries assign addresses, sorted by
-// address.
+// attachmentsFromJournal returns the pod interfaces to which the journal assigns addresses, sorted by address.
 func attachmentsFromJournal(entries []lease.Entry) []nodenet.Attachment {
 	attachments := []nodenet.Attachment{} // A nil list would make the nodenet container keep its previous one.
 	for _, e := range entries {

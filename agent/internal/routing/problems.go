@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/host"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 )
@@ -22,11 +24,9 @@ import (
 // checks at once when the report of the nodenet container changes.
 const reachabilityCheckPeriod = 10 * time.Second
 
-// maxNamesInEvent is how many pool or node names one event lists.
 const maxNamesInEvent = 5
 
-// reportProblems logs each problem of the node's network and records it as an event on the Node, until ctx
-// ends.
+// reportProblems logs each problem of the node's network and records it as an event on the Node, until ctx ends.
 func (n *NodeNetworkReconciler) reportProblems(ctx context.Context, reports <-chan nodenet.ProblemReport) {
 	var pacer eventPacer
 	var last nodenet.ProblemReport
@@ -78,8 +78,7 @@ func (n *NodeNetworkReconciler) listProblems(r nodenet.ProblemReport) []string {
 	return now
 }
 
-// describeConflictingRoutes returns a message for each route that another program has installed to addresses of a
-// pool.
+// describeConflictingRoutes returns a message for each route that another program has installed to addresses of a pool.
 func (n *NodeNetworkReconciler) describeConflictingRoutes(routes map[netip.Prefix]string) (problems []string) {
 	for destination, route := range routes {
 		var pools []string
@@ -133,8 +132,7 @@ func describeUnreachableNode(node *corev1.Node, is4 bool, interfaces []netip.Pre
 	return nil
 }
 
-// nodeInternalIP returns a node's InternalIP of one IP family, or the zero Addr. Other nodes use it as next
-// hop.
+// nodeInternalIP returns a node's InternalIP of one IP family, or the zero Addr. Other nodes use it as next hop.
 func nodeInternalIP(node *corev1.Node, is4 bool) netip.Addr {
 	if node == nil {
 		return netip.Addr{}
@@ -155,3 +153,67 @@ func (n *NodeNetworkReconciler) hasRoutedLease(is4 bool) bool {
 		return err == nil && b.Prefix().Addr().Is4() == is4 && ipblock.RoutedAddressesFromLabels(stored.Labels)&b.LeasedTo(n.Node.UID) != 0
 	})
 }
+
+const sysctlCheckPeriod = 5 * time.Second
+
+// reportSysctls records an event on the Node for each kernel setting that makes pods lose packets, until ctx
+// ends. It does not need the nodenet container. proc is the directory /proc.
+func (n *NodeNetworkReconciler) reportSysctls(ctx context.Context, proc fs.FS) error {
+	var pacer eventPacer
+	var addrs []netip.Prefix
+	var interfaces []host.Interface
+	return daemon.RunPeriodically(ctx, sysctlCheckPeriod, n.Log, "look at the kernel settings of this node", func(context.Context) error {
+		now, err := host.Addresses()
+		if err != nil {
+			return err
+		}
+		// Listing the interfaces costs a request for each of them, so the list is kept while no address changes.
+		if !slices.Equal(now, addrs) {
+			if interfaces, err = host.Interfaces(); err != nil {
+				return err
+			}
+			addrs = now
+		}
+		subnets, err := n.Subnets()
+		if err != nil {
+			return fmt.Errorf("find the subnets of the pools: %w", err)
+		}
+		for _, p := range host.FindSysctlProblems(proc, interfaces, subnets.OverlapsPrefix) {
+			if pacer.isDue(p.Setting) {
+				n.Events.Event(kube.NodeReference(n.Node.Name, n.Node.UID), corev1.EventTypeWarning, p.Reason, p.Message)
+			}
+		}
+		pacer.endCheck()
+		return nil
+	})
+}
+
+// eventRepeatPeriod is how often the event about a lasting problem is repeated, because events expire.
+const eventRepeatPeriod = 10 * time.Minute
+
+// eventPacer decides when a periodic check records an event: as soon as a problem appears, also if the problem
+// has been there before, and then once in each eventRepeatPeriod. The zero value is ready to use.
+type eventPacer struct {
+	// previous and current map the problems of the last and of the running check to the time of their event.
+	previous, current map[string]time.Time
+}
+
+// isDue notes that the running check has found a problem, and reports whether it needs an event now.
+func (p *eventPacer) isDue(problem string) bool {
+	if _, noted := p.current[problem]; noted {
+		return false
+	}
+	if p.current == nil {
+		p.current = map[string]time.Time{}
+	}
+	recorded, lasts := p.previous[problem]
+	due := !lasts || time.Since(recorded) >= eventRepeatPeriod
+	if due {
+		recorded = time.Now()
+	}
+	p.current[problem] = recorded
+	return due
+}
+
+// endCheck forgets the problems that the running check has not found.
+func (p *eventPacer) endCheck() { p.previous, p.current = p.current, nil }

@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	// reconnectDelay is the delay before the agent connects to the nodenet container again.
 	reconnectDelay = time.Second
 	// connectFailuresBeforeWarning is how many connection attempts must fail before a warning is logged. Early
 	// failures are normal, because the agent and the nodenet container start at the same time.
@@ -35,44 +34,16 @@ type DesiredStateSender struct {
 	wake chan struct{}
 
 	mu sync.Mutex
-	// settings holds the coordinator settings, nil until they are known. settingsUnsent is set while they
-	// still have to be sent.
-	settings       *cni.Coordination
-	settingsUnsent bool
-	// attachments and underlays are lists that the nodenet container gets as a whole.
-	attachments sentList[nodenet.Attachment]
-	underlays   sentList[nodenet.Underlay]
-	table       *Table
+	// known has the coordinator settings, the attachments and the underlays, each nil until it is known. The nodenet
+	// container gets each as a whole, and unsent has those that it lacks.
+	known, unsent nodenet.DesiredStateChange
+	table         *Table
 	// tableComplete is set once the table holds all blocks. fullTableSent is set once all routes have been
 	// sent on the current connection, which makes the nodenet container remove any other routes.
 	tableComplete, fullTableSent bool
 	// lastSentRoutes has an entry for each block with unsent changes. The entry holds the block's routes as
 	// they were last sent to the nodenet container.
 	lastSentRoutes map[netip.Prefix][]nodenet.Route
-}
-
-// sentList is a list that is sent again after each change. Its items are nil until they are known.
-type sentList[T comparable] struct {
-	items  []T
-	unsent bool
-}
-
-// set replaces the items, and reports whether they have changed.
-func (l *sentList[T]) set(items []T) bool {
-	if l.items != nil && slices.Equal(l.items, items) {
-		return false
-	}
-	l.items, l.unsent = items, true
-	return true
-}
-
-// takeUnsent returns the items and marks them as sent. It returns nil if they have been sent before.
-func (l *sentList[T]) takeUnsent() []T {
-	if !l.unsent {
-		return nil
-	}
-	l.unsent = false
-	return l.items
 }
 
 // NewDesiredStateSender returns a Sender for a node. Its routing table is empty at first.
@@ -85,8 +56,8 @@ func (s *DesiredStateSender) SetCoordinatorSettings(c *cni.Coordination) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Unchanged settings are not sent again, because each update makes the nodenet container visit every pod.
-	if !reflect.DeepEqual(s.settings, c) {
-		s.settings, s.settingsUnsent = c, true
+	if !reflect.DeepEqual(s.known.Cluster, c) {
+		s.known.Cluster, s.unsent.Cluster = c, c
 		clock.Wake(s.wake)
 	}
 }
@@ -95,7 +66,8 @@ func (s *DesiredStateSender) SetCoordinatorSettings(c *cni.Coordination) {
 func (s *DesiredStateSender) SetAttachments(attachments []nodenet.Attachment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.attachments.set(attachments) {
+	if s.known.Attachments == nil || !slices.Equal(s.known.Attachments, attachments) {
+		s.known.Attachments, s.unsent.Attachments = attachments, attachments
 		clock.Wake(s.wake)
 	}
 }
@@ -104,7 +76,8 @@ func (s *DesiredStateSender) SetAttachments(attachments []nodenet.Attachment) {
 func (s *DesiredStateSender) SetUnderlays(underlays []nodenet.Underlay) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underlays.set(underlays) {
+	if s.known.Underlays == nil || !slices.Equal(s.known.Underlays, underlays) {
+		s.known.Underlays, s.unsent.Underlays = underlays, underlays
 		clock.Wake(s.wake)
 	}
 }
@@ -143,7 +116,7 @@ func (s *DesiredStateSender) PutBlock(b *lease.Block, routed lease.Set, via func
 
 // storeBlockLocked stores a block. The caller holds s.mu.
 func (s *DesiredStateSender) storeBlockLocked(prefix netip.Prefix, updated routedBlock) {
-	if was := s.table.blocks[prefix]; !updated.equal(was) {
+	if was := s.table.blocks[prefix]; updated.routed != was.routed || !slices.Equal(updated.leases, was.leases) {
 		s.updateTable(s.table.blocksAffectedByChange(prefix, was, updated), func() { s.table.storeBlock(prefix, updated) })
 	}
 }
@@ -204,8 +177,7 @@ func (s *DesiredStateSender) Run(ctx context.Context, socket string, pods func()
 	}
 }
 
-// runConnection does the work of [DesiredStateSender.Run] on one connection, until the connection fails or
-// ctx ends.
+// runConnection does the work of [DesiredStateSender.Run] on one connection, until that fails or ctx ends.
 func (s *DesiredStateSender) runConnection(ctx context.Context, socket string, pods func() []nodenet.Pod, onReport func(nodenet.ProblemReport)) error {
 	client, err := nodenet.Dial(ctx, socket)
 	if err != nil {
@@ -213,8 +185,7 @@ func (s *DesiredStateSender) runConnection(ctx context.Context, socket string, p
 	}
 	defer client.Close()
 	s.mu.Lock()
-	s.settingsUnsent, s.fullTableSent = true, false
-	s.attachments.unsent, s.underlays.unsent = true, true
+	s.unsent, s.fullTableSent = s.known, false
 	s.mu.Unlock()
 	next := s.takeUnsentChange()
 	for next.Pods = pods(); ; next = s.takeUnsentChange() {
@@ -233,10 +204,7 @@ func (s *DesiredStateSender) runConnection(ctx context.Context, socket string, p
 func (s *DesiredStateSender) takeUnsentChange() (c nodenet.DesiredStateChange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.settingsUnsent {
-		c.Cluster, s.settingsUnsent = s.settings, false
-	}
-	c.Attachments, c.Underlays = s.attachments.takeUnsent(), s.underlays.takeUnsent()
+	c, s.unsent = s.unsent, nodenet.DesiredStateChange{}
 	switch {
 	case !s.tableComplete:
 		return c
@@ -253,4 +221,23 @@ func (s *DesiredStateSender) takeUnsentChange() (c nodenet.DesiredStateChange) {
 	}
 	clear(s.lastSentRoutes)
 	return c
+}
+
+// diffRoutes returns the routes to put and to remove in order to get from before to after. The order ensures
+// that every packet follows either its old or its new route at each step: a more specific route is added
+// before the route that covers it changes, and removed only afterwards.
+func diffRoutes(before, after []nodenet.Route) (put []nodenet.Route, remove []netip.Prefix) {
+	for _, r := range after {
+		if !slices.Contains(before, r) {
+			put = append(put, r)
+		}
+	}
+	for _, r := range before {
+		if !slices.ContainsFunc(after, func(other nodenet.Route) bool { return other.Destination == r.Destination }) {
+			remove = append(remove, r.Destination)
+		}
+	}
+	slices.SortStableFunc(put, func(x, y nodenet.Route) int { return y.Destination.Bits() - x.Destination.Bits() })
+	slices.SortStableFunc(remove, func(x, y netip.Prefix) int { return x.Bits() - y.Bits() })
+	return put, remove
 }

@@ -65,10 +65,6 @@ func newRoutedBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) n
 	return is
 }
 
-func (b routedBlock) equal(other routedBlock) bool {
-	return b.routed == other.routed && slices.Equal(b.leases, other.leases)
-}
-
 // storeBlock stores a block in the table. If none of the block's leased addresses needs a route, the block is
 // removed instead.
 func (t *Table) storeBlock(prefix netip.Prefix, updated routedBlock) {
