@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/internal/agent"
 	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -361,5 +360,10 @@ func (n *simNode) machines() *machines.Feature {
 	if n.agent == nil || !n.agent.started {
 		return nil
 	}
-	return agent.Find[*machines.Feature](n.agent.Features)
+	for _, f := range n.agent.Features {
+		if found, ok := f.(*machines.Feature); ok {
+			return found
+		}
+	}
+	return nil
 }

@@ -17,8 +17,7 @@ var ErrRetrySoon = errors.New("not known yet")
 // CNIError converts any error of the agent to a CNI error (CNI spec, "Error"). Code 11 asks the runtime to
 // retry; code 7 means that the request or an object is invalid.
 func CNIError(err error) *cni.Error {
-	var cniErr *cni.Error
-	if errors.As(err, &cniErr) {
+	if cniErr, ok := errors.AsType[*cni.Error](err); ok {
 		return cniErr
 	}
 	return &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: cni.AddFailed, Details: bounded.Shorten(err.Error(), bounded.LogBytes)}

@@ -20,16 +20,6 @@ type Features struct {
 	New func(*Parts) []Feature
 }
 
-// Find returns the feature of a type, or the zero value.
-func Find[F Feature](features []Feature) (found F) {
-	for _, f := range features {
-		if match, ok := f.(F); ok {
-			return match
-		}
-	}
-	return found
-}
-
 // Feature is what an optional feature does on a node. It embeds [NoFeature], and implements what it needs.
 type Feature interface {
 	// Serve answers the feature's own clients, from the agent's start until ctx ends. An error ends the agent.

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// nodeReadTimeout bounds a read of the Node.
 const nodeReadTimeout = 10 * time.Second
 
 // OwnNode gives access to the Node that this agent runs on. An informer provides the labels, and

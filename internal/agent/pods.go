@@ -23,7 +23,6 @@ import (
 
 const (
 	// podCacheWaitTimeout is how long a CNI request waits for its pod to appear in the informer's cache.
-	// [podCachePollInterval] is the polling interval.
 	podCacheWaitTimeout  = 500 * time.Millisecond
 	podCachePollInterval = 10 * time.Millisecond
 )
@@ -44,15 +43,9 @@ func NewPods(client *kube.Clients, node string) *Pods {
 		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: SlimPod})}
 }
 
-// SlimPod prepares a pod for the cache.
+// SlimPod prepares a pod for the cache, and drops the fields that the agent does not read. It keeps container statuses only
+// for a pod in a terminal phase, for [cluster.AllContainersFinished], and only the condition that shows a lost sandbox.
 func SlimPod(pod *corev1.Pod) {
-	dropUnusedPodFields(pod)
-	identity.AnticipateAdoption(pod)
-}
-
-// dropUnusedPodFields drops the fields that the agent does not read. It keeps container statuses only for a
-// pod in a terminal phase, for [cluster.AllContainersFinished], and only the condition that shows a lost sandbox.
-func dropUnusedPodFields(pod *corev1.Pod) {
 	since, needsSandbox := cluster.NeedsNewSandbox(pod)
 	if !cluster.HasTerminalPhase(pod) {
 		pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses = nil, nil, nil
@@ -62,6 +55,7 @@ func dropUnusedPodFields(pod *corev1.Pod) {
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReadyToStartContainers, Status: corev1.ConditionFalse, LastTransitionTime: since}}
 	}
 	bounded.SlimPod(pod)
+	identity.AnticipateAdoption(pod)
 }
 
 // Cached returns the named pod from the informer's cache.
@@ -142,19 +136,6 @@ func (p *Pods) IsStarting(want cni.Pod) bool {
 func (p *Pods) IsLive(want cni.Pod) bool {
 	pod, ok := p.CachedWithUID(want)
 	return ok && cluster.WouldRecreateSandbox(pod)
-}
-
-// ByNamespaceAndUID returns the node's pods keyed by namespace/UID, with the UID that the runtime uses.
-// ok is false until the informer has synced.
-func (p *Pods) ByNamespaceAndUID() (pods map[string]*corev1.Pod, ok bool) {
-	if !p.Informer.HasSynced() {
-		return nil, false
-	}
-	pods = map[string]*corev1.Pod{}
-	for _, pod := range p.Informer.All() {
-		pods[pod.Namespace+"/"+identity.RuntimePodUID(pod)] = pod
-	}
-	return pods, true
 }
 
 // HasLivePod reports whether the pod of a journal entry is in the cache and has not finished.

@@ -51,7 +51,7 @@ func TestSlimPodStillTellsWhetherItHasFinished(t *testing.T) {
 				pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, s)
 			}
 			want := cluster.AllContainersFinished(pod)
-			if dropUnusedPodFields(pod); cluster.AllContainersFinished(pod) != want || want != (phase != corev1.PodRunning && !running) {
+			if SlimPod(pod); cluster.AllContainersFinished(pod) != want || want != (phase != corev1.PodRunning && !running) {
 				t.Errorf("%s, a container runs %t: finished %t in full and %t slim", phase, running, want, cluster.AllContainersFinished(pod))
 			}
 		}

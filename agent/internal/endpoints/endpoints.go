@@ -111,9 +111,7 @@ func (w *Writer) EnqueueAll() {
 func (w *Writer) EnqueueRelist() { w.Queue.Add(relistQueueKey) }
 
 // Enqueue schedules a write of a SpiderEndpoint. name is the name of its pod or virtual machine.
-func (w *Writer) Enqueue(namespace, name string) {
-	w.Queue.Add(namespace + "/" + name)
-}
+func (w *Writer) Enqueue(namespace, name string) { w.Queue.Add(namespace + "/" + name) }
 
 // InvalidateAndEnqueue drops an endpoint from the cache and enqueues it. Call it when another node has
 // written the endpoint.
@@ -130,8 +128,7 @@ func (w *Writer) EnqueueStartingPod(namespace, pod string) {
 	w.Queue.Add(key)
 }
 
-// expectsFurtherAdd reports whether the pod with this queue key has an interface whose CNI ADD is still to
-// come.
+// expectsFurtherAdd reports whether the pod with this queue key has an interface whose CNI ADD is still to come.
 func (w *Writer) expectsFurtherAdd(key string) bool {
 	pod, ok := w.Pods.Get(key)
 	if !ok || pod.DeletionTimestamp != nil {
@@ -287,7 +284,6 @@ func (w *Writer) RefillCacheFromList(ctx context.Context) error {
 	return nil
 }
 
-// cachedPod returns a pod of this node from the informer's cache.
 func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 	return w.Pods.Get(namespace + "/" + name)
 }

@@ -114,7 +114,6 @@ func (f *facts) isOfPod(e *lease.Entry) bool {
 	return f.pod != nil && e.Namespace == f.namespace && e.Owner.PodUID == identity.RuntimePodUID(f.pod)
 }
 
-// where returns the journal entries that match.
 func (f *facts) where(match func(*lease.Entry) bool) (matching []lease.Entry) {
 	for i := range f.journal {
 		if match(&f.journal[i]) {

@@ -50,8 +50,7 @@ func (f *facts) addProgress(entries []lease.Entry) *cniAddProgress {
 	return s
 }
 
-// isInterfaceAddAnswered reports whether the ADD of an interface was answered, and all its addresses are in
-// the journal.
+// isInterfaceAddAnswered reports whether the ADD of an interface was answered, and the journal has all its addresses.
 func (s *cniAddProgress) isInterfaceAddAnswered(ifname string) bool {
 	left, answered := s.missingAddresses[ifname]
 	return answered && left <= 0
@@ -96,9 +95,7 @@ func (s *cniAddProgress) podReports(addr netip.Addr) bool {
 func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool {
 	_, partly := s.missingAddresses[a.Interface]
 	switch {
-	case partly || s.podReports(a.Addr):
-		return false
-	case cluster.ReportsTooManyAddresses(s.pod):
+	case partly || s.podReports(a.Addr) || cluster.ReportsTooManyAddresses(s.pod):
 		return false
 	case s.pod.Spec.HostNetwork:
 		return s.isPodRunning()
@@ -114,13 +111,10 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == ""
 }
 
-// podLacksResourceClaim reports whether the pod has no ResourceClaim for a NIC of DRANET.
 func (s *cniAddProgress) podLacksResourceClaim(ifname string) bool {
 	allAreCached := len(s.pod.Spec.ResourceClaims) <= bounded.Interfaces
 	return allAreCached && !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
-		if dra.MayBelongToResourceClaim(ifname, c.Name) {
-			return true
-		}
-		return c.ResourceClaimName != nil && dra.MayBelongToResourceClaim(ifname, *c.ResourceClaimName)
+		return dra.MayBelongToResourceClaim(ifname, c.Name) ||
+			c.ResourceClaimName != nil && dra.MayBelongToResourceClaim(ifname, *c.ResourceClaimName)
 	})
 }

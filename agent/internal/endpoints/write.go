@@ -72,7 +72,6 @@ func (w *Writer) reconcile(ctx context.Context, s subject) error {
 	}
 }
 
-// apply carries out a draft.
 func (w *Writer) apply(ctx context.Context, f *facts, d *draft) (err error) {
 	// The journal comes first, because an address that has left the endpoint is not looked for again.
 	for _, e := range d.unassign {

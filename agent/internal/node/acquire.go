@@ -60,7 +60,7 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry,
 			continue
 		}
 		if w.end(); w.isOverdue(ctx) || !a.dropCandidate(x, err) {
-			return nil, a.explainAssignmentFailure(ctx, err, x.Pod, x.Request.Owner.Interface, x.Selected)
+			return nil, a.explainAssignmentFailure(ctx, x, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -20,7 +23,8 @@ import (
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
 // [Agent.assign], [lease.Lessee.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
-	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, a.isFirstNICOfPod(q)); err != nil {
+	isFirstNICOfPod := dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
+	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, isFirstNICOfPod); err != nil {
 		return nil, err
 	}
 	if a.replay.isPending() {
@@ -60,28 +64,32 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 	return a.buildAddResponse(ctx, q, pod, entries)
 }
 
-// decodePod parses a pod's owner and annotations, which determine the addresses that the pod gets.
 func (a *Agent) decodePod(pod *corev1.Pod) *selection.Pod {
 	return selection.DecodePod(pod, a.config.Identities())
 }
 
 // buildAddResponse returns the result of an ADD for the addresses of one interface. pod may be nil.
 func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
-	result, err := addResultFromJournal(entries)
-	if err != nil {
-		return nil, err
+	result := &cni.AddResult{LinkDetection: a.config.EnableLinkDetection}
+	for _, e := range entries {
+		if !e.PoolKnown() {
+			return nil, fmt.Errorf("the pool of %s is unknown since the journal was lost: delete the pod to get a new address", e.Addr)
+		}
+		d, err := cluster.DecodeAddressConfig(e.Detail)
+		if err != nil {
+			return nil, fmt.Errorf("journal entry of %s: %w", e.Addr, err)
+		}
+		result.Addresses = append(result.Addresses, cni.Address{
+			Prefix: d.Prefix, Gateway: d.Gateway, Pool: d.Pool,
+			ConflictDetection: a.config.EnableIPConflictDetection,
+			GatewayDetection:  a.config.EnableGatewayDetection && d.Gateway.IsValid(),
+		})
+		result.Routes = append(result.Routes, cniRoutesOfAddress(d)...)
 	}
 	if err := a.checkNodeMayTakeGateways(q, result); err != nil {
 		return nil, err
 	}
-	owner := entries[0].Owner
-	result.LinkDetection = a.config.EnableLinkDetection
-	for i := range result.Addresses {
-		address := &result.Addresses[i]
-		address.ConflictDetection = a.config.EnableIPConflictDetection
-		address.GatewayDetection = a.config.EnableGatewayDetection && address.Gateway.IsValid()
-	}
-	result.SameSubnet = a.interfacesInSameSubnet(owner, result.Addresses[0].Prefix)
+	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
 	if pod == nil {
 		return result, nil
@@ -116,36 +124,69 @@ func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest
 	return pod, a.checkPodMayUseNetwork(pod, q.Interface)
 }
 
+// keptNameTimeout is how long a pod without an owner waits to learn whether its name keeps addresses. It may be a
+// stateless pod, and these start while the API server is down.
+const keptNameTimeout = time.Second
+
+// identityByKeptName returns the identity of a pod. A pod that has got a kept address keeps its further ones too, whatever
+// has become of its owner. A pod that a StatefulSet could adopt, and whose object does not say that it was one's, keeps
+// addresses if its name does already. No other pod costs a request.
+func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) identity.Identity {
+	id, rules := a.identityByKeptAddress(pod), a.config.Identities()
+	if id.Sticky || !rules.KeepsAddressesIfNameDoes(pod.Object) {
+		return id
+	}
+	ctx, cancel := context.WithTimeout(ctx, keptNameTimeout)
+	defer cancel()
+	if e, err := a.endpointView.Endpoint(ctx, pod.Object.Namespace, id.Name); err == nil && len(e.Addresses) > 0 && !identity.IsMachineEndpoint(&e) {
+		id.Sticky, id.EndsWith = e.Sticky, e.EndsWith
+	}
+	return id
+}
+
+// identityByKeptAddress returns the identity to which an ADD of the pod has had an address pinned, or else the one
+// that the pod's object shows.
+func (a *Agent) identityByKeptAddress(pod *selection.Pod) identity.Identity {
+	id := pod.Identity
+	for _, e := range a.lessee.OfPod(pod.UID) {
+		if !e.Sticky || !e.InUse() || e.Namespace != pod.Object.Namespace {
+			continue
+		}
+		if e.Kind != id.Kind {
+			id.EndsWith = e.EndsWith
+		}
+		id.Name, id.Kind, id.Pod, id.Sticky = e.Pod, e.Kind, e.Bearer, true
+		break
+	}
+	return id
+}
+
 // poolSelectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
 // from caches.
 func (a *Agent) poolSelectionInput(pod *selection.Pod, q *cni.AddRequest) (selection.Input, error) {
-	namespace, err := a.namespaces.get(pod.Object.Namespace)
-	if err != nil {
-		return selection.Input{}, err
+	namespace, ok := a.namespaces.Get(pod.Object.Namespace)
+	if !ok {
+		return selection.Input{}, fmt.Errorf("the agent's watch does not show namespace %s yet", pod.Object.Namespace)
 	}
 	node := a.ownNode.Cached()
 	if node == nil || string(node.UID) != a.node.UID {
 		return selection.Input{}, a.heartbeat.nodeReplacedError()
 	}
-	facts := a.facts()
-	facts.Namespace = namespace
+	c := &a.config
+	facts := forecast.Facts{Namespace: namespace, Pools: a.pools, Sources: a.optional.PoolSources, Reservation: a.pools.findReservation}
+	facts.Settings = forecast.Settings{
+		EnableIPv4: c.EnableIPv4, EnableIPv6: c.EnableIPv6, ClusterNetwork: c.ClusterNetwork, RoutedNetwork: c.RoutedNetwork,
+		InstallNamespace: a.options.Namespace, NoAutomaticPools: !c.Subnets.MakesPools(), PoolChange: c.StatefulSetPoolChange,
+	}
 	in := facts.Gather(pod, node, &forecast.Attachment{
 		Name: q.Interface, Addresses: q.Chosen,
 		Network: forecast.Network{
 			IPv4: q.DefaultIPv4Pools, IPv6: q.DefaultIPv6Pools, Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Plugin: q.Plugin, Ranges: q.Ranges},
 		},
 	})
-	in.Master, in.NodeAddresses = masterInterfaceOf(q), a.nodeAddresses // Only the node itself knows these.
+	// Only the node itself knows its addresses, and those of the master.
+	in.Master, in.NodeAddresses = (*selection.ParentInterface)(q.Master), a.nodeAddresses
 	return in, nil
-}
-
-// facts returns those facts of a forecast that are the same for all pods.
-func (a *Agent) facts() forecast.Facts {
-	c := &a.config
-	return forecast.Facts{Pools: a.pools, Sources: a.optional.PoolSources, Reservation: a.pools.findReservation, Settings: forecast.Settings{
-		EnableIPv4: c.EnableIPv4, EnableIPv6: c.EnableIPv6, ClusterNetwork: c.ClusterNetwork, RoutedNetwork: c.RoutedNetwork,
-		InstallNamespace: a.options.Namespace, NoAutomaticPools: !c.Subnets.MakesPools(), PoolChange: c.StatefulSetPoolChange,
-	}}
 }
 
 // checkPodMayUseNetwork returns an error if the interface is on a network that the pod's namespace may not use.
@@ -155,27 +196,4 @@ func (a *Agent) checkPodMayUseNetwork(pod *selection.Pod, ifname string) error {
 		return agent.InvalidConfigError(err)
 	}
 	return nil
-}
-
-// selectPools selects the pools for an interface. If no pool fits, the error is a [cni.Error], unless the pod only
-// has to wait for its automatic pool. An interface that keeps its addresses may need no pool for an IP version.
-func (x *addition) selectPools() (selection.SelectedPools, error) {
-	choose := selection.Select
-	if x.Bare.Sticky {
-		choose = selection.SelectByVersion
-	}
-	selected, err := choose(x.In)
-	if errors.Is(err, selection.ErrPoolAwaited) {
-		return selection.SelectedPools{}, err
-	}
-	if err != nil {
-		return selection.SelectedPools{}, agent.InvalidConfigError(err)
-	}
-	selected.CleanGateway = selected.CleanGateway || x.CNI.CleanGateway
-	return selected, nil
-}
-
-// isFirstNICOfPod reports whether a request is for a NIC of a pod of which no NIC has got an address yet.
-func (a *Agent) isFirstNICOfPod(q *cni.AddRequest) bool {
-	return dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 }

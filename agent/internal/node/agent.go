@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/workqueue"
 
@@ -21,11 +23,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -67,8 +72,8 @@ type Agent struct {
 	demand       *addressDemand
 	surveys      *poolSurveyWaiter
 	ownNode      *agent.OwnNode
-	namespaces   *namespaceCache
-	coordinators *coordinatorCache
+	namespaces   watch.Informer[*metav1.PartialObjectMetadata]
+	coordinators watch.Informer[*v2beta1.SpiderCoordinator]
 	netns        netnsDir
 	// findInSandboxes returns those of the addresses that a sandbox has. It is nil without the container node-network.
 	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
@@ -78,8 +83,10 @@ type Agent struct {
 	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
 
-	// journalAtStart is set when the journal is opened.
-	journalAtStart journalCondition
+	// These fields are set when the journal is opened. A new journal may lack earlier assignments, until
+	// markJournalRebuilt has recorded on disk that it has them. An earlier agent may have kept no history of addresses.
+	journalIsNew, historyIsIncomplete bool
+	markJournalRebuilt                func() error
 
 	// initLessee sets these fields, once the node's UID is known. None of these parts knows the Agent.
 	assignments *history.Recorder
@@ -94,12 +101,9 @@ type Agent struct {
 	leaks       *leakCollector
 	features    []agent.Feature
 
-	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
-	markJournalRebuilt func() error
 	// preparations tracks the running calls of [Agent.prepareAddressesForPod], and the reads of [Agent.warnAboutRoutes].
 	preparations sync.WaitGroup
-	// routeNotes records the default routes of the secondary interfaces of starting pods.
-	routeNotes defaultRouteNotes
+	routeNotes   defaultRouteNotes
 }
 
 // New returns an agent. Its informers start when [Agent.Run] is called.
@@ -111,8 +115,11 @@ func New(d *daemon.Daemon, o Options, c daemon.Config, f agent.Features) *Agent 
 	a.pools = newPoolCache(d.Kinds, a.ownNode.Cached)
 	a.surveys = newPoolSurveyWaiter(d, a.pools, c.Identities())
 	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
-	a.namespaces = newNamespaceCache(d.Metadata)
-	a.coordinators = newCoordinatorCache(d.Kinds)
+	a.namespaces = watch.New(d.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")),
+		&metav1.PartialObjectMetadata{}, watch.Options[*metav1.PartialObjectMetadata]{
+			Slim: func(n *metav1.PartialObjectMetadata) { n.ObjectMeta = bounded.NamespaceMeta(&n.ObjectMeta) },
+		})
+	a.coordinators = watch.New(d.Kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{})
 	a.endpointView = endpoints.NewCachingClient(d.Cluster)
 	a.netns = netnsDir(o.NetnsDir)
 	a.nodeAddresses = a.newNodeAddressReader()
@@ -137,9 +144,8 @@ func (a *Agent) Run(ctx context.Context, runWhenReady func(context.Context) erro
 	if notice := disk.Notice(); notice != nil {
 		a.Log.Warn("the old journal was set aside", "err", notice)
 	}
-	a.markJournalRebuilt = disk.Complete
-	a.journalAtStart = journalCondition{isNew: journalIsNew, changedWithoutHistory: disk.ChangedWithoutHistory()}
-	err = a.runWorkers(ctx, disk, journalIsNew, runWhenReady)
+	a.journalIsNew, a.historyIsIncomplete, a.markJournalRebuilt = journalIsNew, disk.ChangedWithoutHistory(), disk.Complete
+	err = a.runWorkers(ctx, disk, runWhenReady)
 	return errors.Join(err, disk.Close())
 }
 
@@ -168,10 +174,16 @@ func (a *Agent) resolveNodeUID(ctx context.Context) error {
 	}
 }
 
-// initLessee creates the lessee, which manages the node's leases and journal, and the components that depend
-// on the lessee.
+// initLessee creates the lessee, and the parts that depend on it.
 func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
-	if a.assignments, err = a.newAssignmentRecorder(a.metrics.TimeJournalWrites(disk)); err != nil {
+	a.assignments, err = history.New(a.metrics.TimeJournalWrites(disk), history.Config{
+		Path: a.options.Journal + ".assignments", Node: a.node.Name, Now: a.Now, Log: a.Log,
+		JournalLost: a.journalIsNew, MissedChanges: a.historyIsIncomplete,
+		MayRestartSandbox: func(r *assignment.Record) bool {
+			return !a.pods.Informer.HasSynced() || a.pods.IsLive(cni.Pod{Namespace: r.Namespace, Name: r.Pod, UID: r.PodUID})
+		},
+	})
+	if err != nil {
 		return err
 	}
 	a.lessee, err = lease.New(lease.Config{
@@ -188,7 +200,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 	}
 	a.endpoints = endpoints.New(endpoints.Config{
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.Informer, DetailOf: a.pools.encodedGatewayAndRoutes,
-		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
+		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.mayHaveNetworkGroupAnnotation,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
 		Now: a.Now, Log: a.Log, Events: a.Events, Queue: endpointQueue, FindInSandboxes: a.findInSandboxes,
 	})
@@ -210,7 +222,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.Informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
 		Pools: a.pools.informer, Ranges: a.pools.assignableAddresses, Subnets: a.pools.subnets,
-		Coordinators: a.coordinators.informer, Coordinator: a.coordinators.effectiveCoordinator,
+		Coordinators: a.coordinators, Coordinator: a.effectiveCoordinator,
 		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return coordinatorSettings(sc, "auto") },
 		Events:   a.Events, Log: a.Log,
 	})

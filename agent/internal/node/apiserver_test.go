@@ -171,7 +171,7 @@ func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"},
 	}}
 	_, err := a.lessee.Acquire(t.Context(), lease.Request{
-		Owner: addressOwnerOfAttachment(q.Attachment), Container: q.ContainerID, Network: q.Network,
+		Owner: sandboxOf(q.Attachment).Owner, Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lease.Pool{{p}},
 	})
 	if err != nil {

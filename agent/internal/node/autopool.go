@@ -16,7 +16,6 @@ import (
 // The controller creates or enlarges an application's automatic pool while its pods are being scheduled. A CNI ADD
 // may come first. It then waits, and starts over as soon as the pool changes.
 
-// automaticPoolPollInterval is how often a waiting ADD looks for its pool in the cache.
 const automaticPoolPollInterval = 50 * time.Millisecond
 
 // OfApplication implements [selection.ApplicationIndex].
@@ -26,6 +25,10 @@ func (p *poolCache) OfApplication(id application.ID) []*v2beta1.SpiderIPPool {
 
 // awaitAutomaticPool waits until the interface's automatic pool has come or changed, and reports whether it has.
 func (w *addressWait) awaitAutomaticPool(ctx context.Context, x *addition) bool {
+	hasChanged := func(was *v2beta1.SpiderIPPool) bool {
+		is, ok := w.agent.pools.Get(was.Name)
+		return application.IsAutomatic(was) && !(ok && isSameSpec(is, was))
+	}
 	for w.hasTime(ctx, x) && clock.Sleep(ctx, automaticPoolPollInterval, nil) {
 		_, err := selection.Select(x.In)
 		isMissing := errors.Is(err, selection.ErrPoolAwaited)
@@ -33,23 +36,13 @@ func (w *addressWait) awaitAutomaticPool(ctx context.Context, x *addition) bool 
 			w.end() // The wait for an address of the pool begins only now.
 			return true
 		}
-		if w.agent.pools.hasAutomaticPoolChanged(&x.Selected) {
+		if slices.ContainsFunc(x.Pools(), hasChanged) {
 			return true
 		}
 	}
 	return false
 }
 
-// hasAutomaticPoolChanged reports whether one of the selected pools is automatic, and has since got another spec.
-func (p *poolCache) hasAutomaticPoolChanged(selected *selection.SelectedPools) bool {
-	return slices.ContainsFunc(slices.Concat(selected.IPv4, selected.IPv6), func(was *v2beta1.SpiderIPPool) bool {
-		is, ok := p.Get(was.Name)
-		isSame := ok && is.UID == was.UID && is.Generation == was.Generation
-		return application.IsAutomatic(was) && !isSame
-	})
-}
-
-// explainFullAutomaticPool tells the user what the pods of a full automatic pool wait for.
 func explainFullAutomaticPool(pool *v2beta1.SpiderIPPool) string {
 	key := application.KeyOfPool(pool)
 	return fmt.Sprintf("the pod waits until another pod of %s releases an address, or until Holdfast's controller enlarges the pool from SpiderSubnet %s: "+

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -86,22 +85,6 @@ func (a *Agent) chooseCandidates(ctx context.Context, x *addition) error {
 
 // dropCandidate drops the candidate to which a failure is due. It reports false if no other one may take its place.
 func (a *Agent) dropCandidate(x *addition, failure error) bool {
-	failure = a.explainPoolExhaustion(failure, x.Pod, x.Selected)
+	failure = a.explainPoolExhaustion(x, failure)
 	return slices.ContainsFunc(x.candidates, func(c agent.Candidates) bool { return c.Drop(failure) })
-}
-
-// reportOutcome records the events of a CNI ADD.
-func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
-	if err == nil && x.PoolsErr == nil {
-		maps.DeleteFunc(x.lostByMove, func(addr netip.Addr, _ string) bool { return x.IsRequested(addr) })
-		lost := maps.Clone(x.Kept)
-		maps.DeleteFunc(lost, func(addr netip.Addr, reason string) bool { return reason == "" || x.IsRequested(addr) })
-		a.recordPodWarningEvents(&assignmentOutcome{pod: x.Pod.Object, selected: x.Selected, addresses: entries, lostByMove: x.lostByMove, lostWithNetwork: lost})
-	}
-	if err == nil {
-		a.warnIfKeptAddressesReserved(x.Pod.Object, entries)
-	}
-	for _, c := range x.candidates {
-		c.Report(entries, err)
-	}
 }

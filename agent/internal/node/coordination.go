@@ -10,38 +10,19 @@ import (
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
-
-const (
-	// defaultCoordinatorName is the name of the SpiderCoordinator that applies if there are several.
-	defaultCoordinatorName = "default"
-	// coordinatorErrorMessage is the message of every CNI error about the settings of the coordinator plugin.
-	coordinatorErrorMessage = "cannot determine the coordinator settings"
-)
-
-// coordinatorCache caches the SpiderCoordinators. The plugin is answered from this cache alone, so no pod
-// start waits for the API server.
-type coordinatorCache struct {
-	informer watch.Informer[*v2beta1.SpiderCoordinator]
-}
-
-func newCoordinatorCache(clients *crds.Clients) *coordinatorCache {
-	return &coordinatorCache{watch.New(clients.Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{})}
-}
 
 // effectiveCoordinator returns the SpiderCoordinator that applies: the one named "default", or else the first
 // by name. It ignores objects that are being deleted, and returns nil if none is left.
-func (c *coordinatorCache) effectiveCoordinator() *v2beta1.SpiderCoordinator {
+func (a *Agent) effectiveCoordinator() *v2beta1.SpiderCoordinator {
 	var first *v2beta1.SpiderCoordinator
-	for _, sc := range c.informer.All() {
+	for _, sc := range a.coordinators.All() {
 		switch {
 		case sc.DeletionTimestamp != nil:
-		case sc.Name == defaultCoordinatorName:
+		case sc.Name == "default":
 			return sc
 		case first == nil || sc.Name < first.Name:
 			first = sc
@@ -50,12 +31,13 @@ func (c *coordinatorCache) effectiveCoordinator() *v2beta1.SpiderCoordinator {
 	return first
 }
 
-// handleCoordinatorSettingsRequest returns the coordinator plugin's settings for a pod. It reads only caches.
+// handleCoordinatorSettingsRequest returns the coordinator plugin's settings for a pod, and notes that the plugin takes
+// care of the interface's default route. It reads only caches, so no pod start waits for the API server.
 func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
-	if !a.coordinators.informer.HasSynced() || !a.pods.Informer.HasSynced() {
+	if !a.coordinators.HasSynced() || !a.pods.Informer.HasSynced() {
 		return nil, retrySoonError("the agent has just started and has not read the cluster's SpiderCoordinator yet")
 	}
-	result, err := coordinatorSettings(a.coordinators.effectiveCoordinator(), q.Mode)
+	result, err := coordinatorSettings(a.effectiveCoordinator(), q.Mode)
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +54,9 @@ func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.Coo
 		result.Interfaces = interfaces
 	}
 	result.DefaultRouteInterface = strings.TrimSpace(cached.Annotations[forecast.DefaultRouteAnnotation])
+	if cmp.Or(q.Mode, result.Mode) != cni.ModeDisabled {
+		result.WithheldGateways = a.routeNotes.markCoordinated(podInterfaceOf(q.Attachment))
+	}
 	return result, nil
 }
 
@@ -85,11 +70,16 @@ func coordinatorSettings(sc *v2beta1.SpiderCoordinator, mode string) (*cni.Coord
 	if err != nil {
 		return nil, invalidCoordinatorError(sc, err)
 	}
-	if err := checkClusterCIDRs(sc); err != nil {
-		if cmp.Or(mode, result.Mode) == cni.ModeDisabled {
-			return result, nil // A disabled plugin does not need the pod and service CIDRs.
-		}
-		return nil, err
+	// A pod that started without the cluster's pod and service CIDRs would lack routes for its whole life.
+	switch phase := sc.Status.Phase; {
+	case phase == v2beta1.CoordinatorSynced:
+	case cmp.Or(mode, result.Mode) == cni.ModeDisabled:
+		return result, nil // A disabled plugin does not need them.
+	case phase == "":
+		return nil, retrySoonError(fmt.Sprintf("the cluster's networks are not in the status of SpiderCoordinator %s yet: the controller writes them", sc.Name))
+	default:
+		reason := cmp.Or(sc.Status.Reason, "its status does not say why")
+		return nil, coordinatorError(cnitypes.ErrTryAgainLater, fmt.Sprintf("SpiderCoordinator %s is %s: %s", sc.Name, phase, reason))
 	}
 	if result.PodCIDR, err = parsePrefixes("status.overlayPodCIDR", sc.Status.OverlayPodCIDR); err != nil {
 		return nil, invalidCoordinatorError(sc, err)
@@ -100,39 +90,21 @@ func coordinatorSettings(sc *v2beta1.SpiderCoordinator, mode string) (*cni.Coord
 	return result, nil
 }
 
-// checkClusterCIDRs returns an error unless the status lists the cluster's pod and service CIDRs. A pod that
-// started without them would lack routes for its whole life.
-func checkClusterCIDRs(sc *v2beta1.SpiderCoordinator) error {
-	switch sc.Status.Phase {
-	case v2beta1.CoordinatorSynced:
-		return nil
-	case "":
-		return retrySoonError(fmt.Sprintf("the cluster's networks are not in the status of SpiderCoordinator %s yet: the controller writes them", sc.Name))
-	}
-	return &cni.Error{
-		Code:    uint(cnitypes.ErrTryAgainLater),
-		Message: coordinatorErrorMessage,
-		Details: fmt.Sprintf("SpiderCoordinator %s is %s: %s", sc.Name, sc.Status.Phase, cmp.Or(sc.Status.Reason, "its status does not say why")),
-	}
+func coordinatorError(code uint, details string) error {
+	return &cni.Error{Code: code, Message: "cannot determine the coordinator settings", Details: details}
 }
 
-// retrySoonError returns an error for a condition that clears within seconds, so the plugin retries the
-// request.
+// retrySoonError returns an error for a condition that clears within seconds, so the plugin retries the request.
 func retrySoonError(reason string) error {
-	return fmt.Errorf("%w: %w", agent.ErrRetrySoon, &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: coordinatorErrorMessage, Details: reason})
+	return fmt.Errorf("%w: %w", agent.ErrRetrySoon, coordinatorError(cnitypes.ErrTryAgainLater, reason))
 }
 
 // invalidCoordinatorError returns the error for an invalid SpiderCoordinator. The CRD's schema rejects such
 // objects, but an object may have been stored before the schema was installed.
 func invalidCoordinatorError(sc *v2beta1.SpiderCoordinator, err error) error {
-	return &cni.Error{
-		Code:    uint(cnitypes.ErrInvalidNetworkConfig),
-		Message: coordinatorErrorMessage,
-		Details: fmt.Sprintf("correct SpiderCoordinator %s: %s", sc.Name, err),
-	}
+	return coordinatorError(cnitypes.ErrInvalidNetworkConfig, fmt.Sprintf("correct SpiderCoordinator %s: %s", sc.Name, err))
 }
 
-// convertCoordinatorSpec converts the spec of a SpiderCoordinator to the plugin's settings.
 func convertCoordinatorSpec(spec *v2beta1.CoordinatorSpec) (*cni.Coordination, error) {
 	c := &cni.Coordination{
 		Mode:               cmp.Or(spec.Mode, "auto"),

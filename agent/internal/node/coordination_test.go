@@ -147,7 +147,7 @@ func FuzzSettings(f *testing.F) {
 
 func TestCoordinationBeforeTheCachesAreFullIsAskedForAgain(t *testing.T) {
 	w := ask(starting(t), http.MethodPost, cni.PathCoordination, `{"pod":{"namespace":"default","name":"web-0"}}`)
-	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), coordinatorErrorMessage) {
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "cannot determine the coordinator settings") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
@@ -157,7 +157,7 @@ func TestCoordinationBeforeTheCachesAreFullIsAskedForAgain(t *testing.T) {
 func TestCoordinationOfACluster(t *testing.T) {
 	s := serverAlone(t)
 	a := s.readyAgent(t, "coordinated")
-	follow(t, a.coordinators.informer)
+	follow(t, a.coordinators)
 	c := &coordinated{s, a, s.podWith(t, "coordinated", "web", map[string]string{
 		forecast.DefaultRouteAnnotation: " net1\n", "k8s.v1.cni.cncf.io/networks": "lan, other/san@storage0",
 	})}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -21,7 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// networkReadTimeout limits the read of a network before a warning.
 const networkReadTimeout = 30 * time.Second
 
 // podInterface names an interface of a pod. It has no UID, because not every runtime passes one.
@@ -95,7 +93,13 @@ func (a *Agent) handleCNIAddAndReviewDefaultRoutes(ctx context.Context, q *cni.A
 		return nil, err
 	}
 	if cached, ok := a.pods.CachedWithUID(q.Pod); ok && cached.Annotations[selection.PoolListAnnotation] != "" {
-		removeDeclinedDefaultRoutes(result, a.decodePod(cached), q.Interface)
+		// With cleangateway, the pool's default route goes, and the plugin drops the network's. One of the pod's own stays.
+		if pod := a.decodePod(cached); pod.DeclinesDefaultRoute(q.Interface) {
+			result.NoDefaultRoute = true
+			result.Routes = slices.DeleteFunc(result.Routes, func(r cni.Route) bool {
+				return isDefaultRoute(r) && !pod.RequestsRoute(selection.Route{Destination: r.Destination, Gateway: r.Gateway})
+			})
+		}
 	}
 	note := defaultRouteNote{Link: forecast.Link{Name: q.Interface, IsKnown: true, IsOwn: true, KeepsRoutesApart: q.Plugin == forecast.QuietPlugin || result.Machine}}
 	for _, to := range q.Routes[:min(len(q.Routes), bounded.Routes)] {
@@ -117,28 +121,6 @@ func (a *Agent) handleCNIAddAndReviewDefaultRoutes(ctx context.Context, q *cni.A
 	return result, nil
 }
 
-// removeDeclinedDefaultRoutes removes a default route that the pool lists if the pod sets cleangateway, and
-// asks the plugin to do the same for the network's routes. A route from the pod's own annotation stays.
-func removeDeclinedDefaultRoutes(result *cni.AddResult, pod *selection.Pod, ifname string) {
-	if !pod.DeclinesDefaultRoute(ifname) {
-		return
-	}
-	result.NoDefaultRoute = true
-	result.Routes = slices.DeleteFunc(result.Routes, func(r cni.Route) bool {
-		return isDefaultRoute(r) && !pod.RequestsRoute(selection.Route{Destination: r.Destination, Gateway: r.Gateway})
-	})
-}
-
-// handleCoordinationAndNoteInterface calls [Agent.handleCoordinatorSettingsRequest], and notes that the
-// coordinator plugin takes care of the interface's default route.
-func (a *Agent) handleCoordinationAndNoteInterface(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
-	settings, err := a.handleCoordinatorSettingsRequest(ctx, q)
-	if err == nil && cmp.Or(q.Mode, settings.Mode) != cni.ModeDisabled {
-		settings.WithheldGateways = a.routeNotes.markCoordinated(podInterfaceOf(q.Attachment))
-	}
-	return settings, err
-}
-
 // warnAboutRoutes records an event for each finding about the routes of a pod that has started. An ADD shows no later
 // plugin, so the network of an interface whose routes would compete is read first, in the background.
 func (a *Agent) warnAboutRoutes(ctx context.Context, stored *corev1.Pod) {
@@ -147,7 +129,7 @@ func (a *Agent) warnAboutRoutes(ctx context.Context, stored *corev1.Pod) {
 		return
 	}
 	pod := a.decodePod(stored)
-	serviceCIDRs := func() []netip.Prefix { return forecast.ServiceCIDRsOf(a.coordinators.informer.All()...) }
+	serviceCIDRs := func() []netip.Prefix { return forecast.ServiceCIDRsOf(a.coordinators.All()...) }
 	for _, f := range forecast.JudgeLinks(pod, a.linksOf(pod, noted), serviceCIDRs) {
 		warn := func() {
 			a.Events.Event(kube.PodReference(stored.Namespace, stored.Name, stored.UID), corev1.EventTypeWarning, string(f.Reason), f.Error()+". Then recreate the pod")

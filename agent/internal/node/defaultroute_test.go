@@ -18,7 +18,7 @@ import (
 // Earlier releases ignored the keys of a former IPAM, so the coordinator had a default route for replies.
 func TestCoordinatorGetsTheGatewayThatKeysOfAFormerIPAMWithhold(t *testing.T) {
 	n := startPluginNode(t, "withheld")
-	follow(t, n.agent.coordinators.informer)
+	follow(t, n.agent.coordinators)
 	keys := n.createPools("withheld", `{subnet: 10.198.2.0/24, gateway: 10.198.2.1, ips: [10.198.2.2-10.198.2.200]}`) + `,"subnet":"10.198.2.0/24"`
 	for i, c := range []struct{ keys, want string }{{keys, "[10.198.2.1]"}, {keys + `,"clean_gateway":true`, "[]"}} {
 		pod := n.createPod(fmt.Sprint("withheld-", i), nil)
@@ -44,7 +44,7 @@ func (n *pluginNode) coordinate(pod *corev1.Pod, ifname, mode string) *cni.Coord
 
 func TestPodHasAnEventAboutTheRoutesOfItsNetworkUnlessALaterPluginMovesThem(t *testing.T) {
 	n := startPluginNode(t, "listed-routes")
-	follow(t, n.agent.coordinators.informer)
+	follow(t, n.agent.coordinators)
 	keys := n.createPools("listed-routes", `{subnet: 10.198.3.0/24, ips: [10.198.3.2-10.198.3.200]}`)
 	const listed = `,"routes":[{"dst":"0.0.0.0/0"}]`
 	apitest.InstallNetworks(t, n.server.config)
@@ -72,7 +72,7 @@ func TestPodHasAnEventAboutTheRoutesOfItsNetworkUnlessALaterPluginMovesThem(t *t
 
 func TestPodWithASecondDefaultRouteAndNoCoordinatorHasAnEvent(t *testing.T) {
 	n := startPluginNode(t, "second-default")
-	follow(t, n.agent.coordinators.informer)
+	follow(t, n.agent.coordinators)
 	if err := n.agent.watchPods(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -33,15 +34,12 @@ const (
 	expectedAddTimeout = 30 * time.Second
 )
 
-// A spare address is an address that the node has leased and that no pod uses or waits for. The node's next
-// pod can get it without waiting for a new lease.
-
 // addressDemand tracks which pools the pods of this node request addresses from, and derives how many spare
-// addresses the node may lease in advance.
+// addresses the node may lease in advance. A spare address is one that the node has leased and that no pod uses or waits
+// for. The node's next pod can get it without waiting for a new lease.
 type addressDemand struct {
 	pools *poolCache
-	// isSurveyed reports whether the pods that already use a pool's addresses have been found. Until then, no
-	// address of the pool may be leased ([lease.Pool.Unsurveyed]).
+	// isSurveyed is false while no address of a pool may be leased ([lease.Pool.Unsurveyed]).
 	isSurveyed func(*v2beta1.SpiderIPPool) bool
 	now        func() time.Time
 
@@ -57,7 +55,6 @@ type addressDemand struct {
 	expectedPods map[string]expectedAddRequest
 }
 
-// expectedAddRequest records that a pod is about to request an address from each of the listed pools.
 type expectedAddRequest struct {
 	pools []string
 	since time.Time
@@ -96,7 +93,6 @@ func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.Add
 	return families, nil
 }
 
-// toLeasePool converts a SpiderIPPool to a [lease.Pool].
 func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
 	ranges, err := d.pools.assignableAddresses(pool)
 	if err != nil {
@@ -109,7 +105,6 @@ func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, err
 	return p, nil
 }
 
-// markPoolUsed records that a pod requests or uses an address of the pool.
 func (d *addressDemand) markPoolUsed(pool string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -133,8 +128,8 @@ func (d *addressDemand) wasAnyPoolUsedWithin(period time.Duration) bool {
 // spare addresses that this node has leased.
 func (d *addressDemand) markJournalPoolsUsed(entries []lease.Entry) {
 	for _, e := range entries {
-		if stored, err := cluster.DecodeAddressConfig(e.Detail); err == nil && stored.Pool != "" {
-			d.markPoolUsed(stored.Pool)
+		if pool := agent.PoolOfEntry(&e); pool != "" {
+			d.markPoolUsed(pool)
 		}
 	}
 }
@@ -191,8 +186,7 @@ func (d *addressDemand) markPodWaiting(podUID string, families [][]lease.Pool) (
 	return func() { count(-1) }
 }
 
-// countWaitingPods returns how many pods of this node wait for an address of the pool, or are about to request
-// one.
+// countWaitingPods returns how many pods of this node wait for an address of the pool, or are about to request one.
 func (d *addressDemand) countWaitingPods(pool string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -224,8 +218,7 @@ func (d *addressDemand) cancelExpectedAdd(podUID string) {
 	delete(d.expectedPods, podUID)
 }
 
-// countExpectedAdds returns how many pods are about to ask for an address of the pool. The
-// caller holds d.mu.
+// countExpectedAdds returns how many pods are about to ask for an address of the pool. The caller holds d.mu.
 func (d *addressDemand) countExpectedAdds(pool string) (n int) {
 	now := d.now()
 	for _, e := range d.expectedPods {
@@ -248,8 +241,7 @@ func (d *addressDemand) markPoolsExhausted(pools []string) (changed bool) {
 	return changed
 }
 
-// wasPoolRecentlyExhausted reports whether this node lately found no address in the pool. The caller
-// holds d.mu.
+// wasPoolRecentlyExhausted reports whether this node lately found no address in the pool. The caller holds d.mu.
 func (d *addressDemand) wasPoolRecentlyExhausted(pool string) bool {
 	at, ok := d.lastExhausted[pool]
 	return ok && d.now().Sub(at) < noSparesAfterExhaustionDuration

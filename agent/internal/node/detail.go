@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -45,16 +46,13 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 	}
 	for _, r := range s.Routes {
 		if subnet.Contains(r.Gateway) {
-			d.Routes = append(d.Routes, cluster.Route{Destination: r.Destination, Gateway: r.Gateway})
+			d.Routes = append(d.Routes, cluster.Route(r))
 		}
 	}
 	return func(addr netip.Addr) json.RawMessage {
 		own := d
 		own.Prefix = netip.PrefixFrom(addr, subnet.Bits())
-		raw, err := own.Encode()
-		if err != nil {
-			return nil // This cannot happen: addresses and names can always be encoded.
-		}
+		raw, _ := own.Encode() // Addresses and names can always be encoded.
 		return raw
 	}, nil
 }
@@ -110,25 +108,6 @@ func (p *poolCache) encodedGatewayAndRoutes(addr netip.Addr) json.RawMessage {
 	return nil
 }
 
-// addResultFromJournal builds the response to an ADD from journal entries.
-func addResultFromJournal(entries []lease.Entry) (*cni.AddResult, error) {
-	result := &cni.AddResult{}
-	for _, e := range entries {
-		if !e.PoolKnown() {
-			return nil, fmt.Errorf("the pool of %s is unknown since the journal was lost: delete the pod to get a new address", e.Addr)
-		}
-		d, err := cluster.DecodeAddressConfig(e.Detail)
-		if err != nil {
-			return nil, fmt.Errorf("journal entry of %s: %w", e.Addr, err)
-		}
-		result.Addresses = append(result.Addresses, cni.Address{
-			Prefix: d.Prefix, Gateway: d.Gateway, Pool: d.Pool,
-		})
-		result.Routes = append(result.Routes, cniRoutesOfAddress(d)...)
-	}
-	return result, nil
-}
-
 // cniRoutesOfAddress returns the routes of an address: the stored routes, plus a default route via the
 // gateway unless CleanGateway is set.
 func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
@@ -142,11 +121,7 @@ func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
 		add(cni.Route{Destination: r.Destination, Gateway: r.Gateway})
 	}
 	if d.Gateway.IsValid() && !d.CleanGateway {
-		everything := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-		if d.Gateway.Is6() {
-			everything = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
-		}
-		add(cni.Route{Destination: everything, Gateway: d.Gateway})
+		add(cni.Route{Destination: forecast.DefaultRoute(d.Gateway), Gateway: d.Gateway})
 	}
 	return routes
 }
@@ -161,7 +136,9 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 	others, err := agent.AssignedConfigs(a.lessee, func(e *lease.Entry) bool {
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
-	return routesOutsideSubnets(others, routes), err
+	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
+		return slices.ContainsFunc(others, func(d cluster.AddressConfig) bool { return d.Prefix.Masked().Contains(r.Gateway) })
+	}), err
 }
 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
@@ -176,11 +153,4 @@ func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (
 		}
 	}
 	return ifnames
-}
-
-// routesOutsideSubnets returns the routes whose gateway is in none of the addresses' subnets.
-func routesOutsideSubnets(addresses []cluster.AddressConfig, routes []selection.Route) []selection.Route {
-	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
-		return slices.ContainsFunc(addresses, func(d cluster.AddressConfig) bool { return d.Prefix.Masked().Contains(r.Gateway) })
-	})
 }

@@ -46,7 +46,7 @@ func (s *realServer) rail(t *testing.T, name, subnet string, length int32, on ..
 
 func (l *life) post(t *testing.T, path, body string) *httptest.ResponseRecorder {
 	answer := httptest.NewRecorder()
-	agent.Find[*rails.Feature](l.features).Handler().ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), "POST", path, strings.NewReader(body)))
+	featureOf[*rails.Feature](l.features).Handler().ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), "POST", path, strings.NewReader(body)))
 	return answer
 }
 
@@ -130,7 +130,7 @@ func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
 	l.leaves(t, pod, apitest.PCIDevice(1))
 	pod = l.bear(t, "yields-0", true)
 	makeRoom := func() {
-		c := apitest.Must[agent.Candidates](t)(agent.Find[*pernode.Feature](l.features).Candidates(t.Context(), &agent.Addition{}))
+		c := apitest.Must[agent.Candidates](t)(featureOf[*pernode.Feature](l.features).Candidates(t.Context(), &agent.Addition{}))
 		c.MakeRoom(t.Context(), []string{"narrow"})
 	}
 	if makeRoom(); l.state(addr) != lease.Retained {

@@ -19,43 +19,41 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// explainAssignmentFailure turns the error of a failed address assignment into an error that tells the user
-// what to do.
-func (a *Agent) explainAssignmentFailure(ctx context.Context, err error, pod *selection.Pod, ifname string, selected selection.SelectedPools) error {
+// explainAssignmentFailure turns the error of an assignment into one that tells the user what to do.
+func (a *Agent) explainAssignmentFailure(ctx context.Context, x *addition, err error) error {
 	if errors.Is(err, lease.ErrInvalid) {
 		return agent.InvalidConfigError(err)
 	}
-	return a.explainTakenAddress(ctx, a.explainPoolExhaustion(err, pod, selected), pod, ifname, selected)
+	return a.explainTakenAddress(ctx, x, a.explainPoolExhaustion(x, err))
 }
 
 // explainPoolExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
 // themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
-func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected selection.SelectedPools) error {
-	var exhausted *lease.ExhaustedError
-	if !errors.As(err, &exhausted) {
+func (a *Agent) explainPoolExhaustion(x *addition, err error) error {
+	exhausted, ok := errors.AsType[*lease.ExhaustedError](err)
+	if !ok {
 		return err
 	}
-	others, advice := "", ""
+	others, advice := "", fmt.Sprintf("the pools are named by %s: %s", x.Selected.From, forecast.CureForFullPools(x.Pod))
 	for _, name := range exhausted.Pools {
-		if stored, ok := a.pools.Get(name); ok {
-			if application.IsAutomatic(stored) {
-				advice = explainFullAutomaticPool(stored)
-			}
-			if isPoolSplitPerNode(stored) {
-				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
-			}
-			if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
-				others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
-			}
+		stored, ok := a.pools.Get(name)
+		if !ok {
+			continue
+		}
+		if application.IsAutomatic(stored) {
+			advice = explainFullAutomaticPool(stored)
+		}
+		if isPoolSplitPerNode(stored) {
+			others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
+		}
+		if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
+			others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
 		}
 	}
-	if len(selected.Refused) > 0 {
-		others += "; " + selection.FormatRefusals(selected.Refused)
+	if len(x.Selected.Refused) > 0 {
+		others += "; " + selection.FormatRefusals(x.Selected.Refused)
 	}
-	if advice != "" {
-		return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
-	}
-	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: %s", err, others, selected.From, forecast.CureForFullPools(pod))
+	return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
 }
 
 // addressHolderLookupTimeout bounds the lookup of the pod that holds an address. The lookup has its own
@@ -65,12 +63,13 @@ const addressHolderLookupTimeout = 2 * time.Second
 // explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
 // IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
 // pool's status. Other errors are returned unchanged.
-func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, ifname string, selected selection.SelectedPools) error {
+func (a *Agent) explainTakenAddress(ctx context.Context, x *addition, err error) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
 		return err
 	}
-	isStatic := slices.ContainsFunc(selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
+	pod, ifname := x.Pod, x.Request.Owner.Interface
+	isStatic := slices.ContainsFunc(x.Selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
 	if own := taken.Entry.Owner; isStatic && own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lease.Assigned {
 		return fmt.Errorf("%w; %w", err, new(forecast.SameAddressTwice(pod.Object.Name, own.Interface, ifname, taken.Addr)))
 	}
@@ -78,7 +77,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if agent.IsOnlyLeased(taken) {
 		text = "; the pod had it before an export or a backup, and gets another one if that node has not given it up within two minutes"
 	}
-	for _, c := range selected.Chosen {
+	for _, c := range x.Selected.Chosen {
 		if c.Addr == taken.Addr {
 			text = "; " + c.From + " asks for it: choose another one, or wait until it is free"
 		}
@@ -89,7 +88,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if pinned.Kind == lease.HolderIPAMClaim {
 		has = "; " + pinned.String() + " names it"
 	} else if taken.Entry.Pod == "" && heldByPod {
-		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
+		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, x.Pools()); holder != "" {
 			has = "; pod " + holder + " has it"
 		}
 	}

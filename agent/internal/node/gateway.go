@@ -15,7 +15,6 @@ import (
 // nodeAddressLifetime is how long one reading of the node's addresses serves. A node may have one for each Service.
 const nodeAddressLifetime = 5 * time.Second
 
-// newNodeAddressReader returns the function for [Agent.nodeAddresses].
 func (a *Agent) newNodeAddressReader() func() []netip.Prefix {
 	var mu sync.Mutex
 	var addresses []netip.Prefix

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/features"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
@@ -141,6 +143,11 @@ func learn(t *testing.T, a *Agent) {
 	if err := a.loadLeases(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// featureOf returns the feature of a type.
+func featureOf[F agent.Feature](all []agent.Feature) F {
+	return all[slices.IndexFunc(all, func(f agent.Feature) bool { _, ok := f.(F); return ok })].(F)
 }
 
 // follow runs one of the agent's watches until the test ends.

@@ -46,10 +46,9 @@ type heartbeat struct {
 	leasesLoaded atomic.Bool
 }
 
-// run periodically reads this agent's Node; each read is a heartbeat. New assignments stay allowed
-// while the Node has its original UID and no out-of-service taint. They stop if no heartbeat succeeds for
-// half of the hold-down period, the time after which the leases of a lost node end. The other half is a
-// margin for clock drift and for updates in flight. An error means that the Node was deleted or replaced.
+// run periodically reads this agent's Node; each read is a heartbeat. New assignments stay allowed while the Node has
+// its original UID and no out-of-service taint. They stop if no heartbeat succeeds for half of the hold-down period. The
+// other half is a margin for clock drift and for updates in flight.
 func (h *heartbeat) run(ctx context.Context) error {
 	for {
 		pause, err := h.beat(ctx)
@@ -91,8 +90,7 @@ func (h *heartbeat) beat(ctx context.Context) (time.Duration, error) {
 	return pause, nil
 }
 
-// extendAssignmentDeadline allows new assignments until verifiedAt plus half of the hold-down period (the
-// time after which the leases of a lost node end). verifiedAt is when the Node was read and found valid.
+// extendAssignmentDeadline allows new assignments for half of the hold-down period after the Node was found valid.
 //
 // If assignments were suspended, the leases are reloaded first: a temporary out-of-service taint may have
 // ended some, and the informer may lag. The call does nothing until [Agent.loadLeases] has finished, because
@@ -139,7 +137,6 @@ func (h *heartbeat) checkNodeIsNotReplaced(ctx context.Context, needsProof bool)
 	return nil
 }
 
-// nodeReplacedError returns the error for an ADD that reaches the agent of a replaced Node.
 func (h *heartbeat) nodeReplacedError() error {
 	return fmt.Errorf("node %s does not have UID %s any more: the agent restarts within a minute", h.NodeName, h.node.UID)
 }

@@ -87,10 +87,8 @@ type leakCollector struct {
 	netns           netnsDir
 	findInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
 
-	// wake requests a check.
 	wake chan struct{}
 	// pollingSandboxes is set while the agent polls the network namespaces of pods that are gone or finished.
-	// Leak checks then run more often than once per leakCheckPeriod.
 	pollingSandboxes atomic.Bool
 
 	mu sync.Mutex
@@ -125,7 +123,6 @@ func (l *leakCollector) startReleaseTimer(uid string, r addressReleaseTimer) {
 	l.timers[uid] = r
 }
 
-// gracePeriodOf returns the pod's grace period.
 func gracePeriodOf(pod *corev1.Pod) time.Duration {
 	if s := pod.Spec.TerminationGracePeriodSeconds; s != nil {
 		return time.Duration(*s) * time.Second
@@ -147,11 +144,9 @@ func (l *leakCollector) getOrStartReleaseTimer(uid string, wait time.Duration) (
 	return r, !l.Now().Before(r.due)
 }
 
-// triggerLeakCheck requests a call of [leakCollector.check] as soon as possible.
 func (l *leakCollector) triggerLeakCheck() { clock.Wake(l.wake) }
 
-// run calls [leakCollector.check] once per leakCheckPeriod until ctx ends. The calls are more
-// frequent while a pod that has ended still has addresses.
+// run checks once per leakCheckPeriod until ctx ends, and more often while pollingSandboxes is set.
 func (l *leakCollector) run(ctx context.Context) error {
 	for pause := leakCheckPeriod; ; {
 		if err := l.check(ctx); err != nil && ctx.Err() == nil {
@@ -171,12 +166,14 @@ func (l *leakCollector) run(ctx context.Context) error {
 	}
 }
 
-// check releases the addresses of pods that are gone or finished and whose DEL never came. A
-// quorum read of the pod confirms each leak.
+// check compares the journal with the pods of the node once.
 func (l *leakCollector) check(ctx context.Context) error {
-	live, ok := l.pods.ByNamespaceAndUID()
-	if !ok {
+	if !l.pods.Informer.HasSynced() {
 		return nil
+	}
+	live := map[string]*corev1.Pod{}
+	for _, pod := range l.pods.Informer.All() {
+		live[pod.Namespace+"/"+identity.RuntimePodUID(pod)] = pod
 	}
 	l.assignments.EndAssignmentsOfEndedPods()
 	var uids []string
@@ -266,8 +263,7 @@ func (l *leakCollector) releaseAddressesThatNoSandboxHas(ctx context.Context, ui
 }
 
 // releaseAddressesOfDeletedPod releases the addresses of a pod that is not in the informer's cache. It first
-// makes sure that the pod does not exist, and that its containers have had time to stop. left lists the pod's
-// sandboxes that still exist. The addresses stay assigned until that list is empty.
+// makes sure that the pod does not exist, and that its containers have had time to stop.
 func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
 	r, due := l.getOrStartReleaseTimer(uid, defaultGracePeriod+podTearDownTimeMargin)
 	if !due {
@@ -289,16 +285,11 @@ func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid st
 			return err
 		}
 	}
-	if len(left) > 0 {
-		l.warnOfLeftoverSandboxes(e, left)
-		return nil
-	}
-	return l.reportReleased(l.lessee.ReleasePod(uid))
+	return l.releasePodUnlessSandboxesAreLeft(e, left)
 }
 
 // releaseAddressesOfFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is
-// called only if the administrator has enabled such releases. left lists the pod's sandboxes that still
-// exist. The addresses stay assigned until that list is empty.
+// called only if the administrator has enabled such releases.
 func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
 	if _, due := l.getOrStartReleaseTimer(uid, wait); !due {
 		return nil
@@ -307,21 +298,21 @@ func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid s
 	if err != nil || pod == nil || identity.RuntimePodUID(pod) != uid || !cluster.AllContainersFinished(pod) {
 		return err // The next check handles a pod that has been deleted meanwhile.
 	}
-	if len(left) > 0 {
-		l.warnOfLeftoverSandboxes(e, left)
-		return nil
-	}
-	return l.reportReleased(l.lessee.ReleasePod(uid))
+	return l.releasePodUnlessSandboxesAreLeft(e, left)
 }
 
-// warnOfLeftoverSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event
-// on the Node. The warning is repeated after [leftoverSandboxWarningPeriod].
-func (l *leakCollector) warnOfLeftoverSandboxes(e lease.Entry, sandboxIDs []string) {
+// releasePodUnlessSandboxesAreLeft releases the addresses of an entry's pod. But if left lists sandboxes that the runtime
+// should have stopped, it reports them instead, and again after [leftoverSandboxWarningPeriod].
+func (l *leakCollector) releasePodUnlessSandboxesAreLeft(e lease.Entry, left []string) error {
+	if len(left) == 0 {
+		return l.reportReleased(l.lessee.ReleasePod(e.Owner.PodUID))
+	}
 	l.startReleaseTimer(e.Owner.PodUID, addressReleaseTimer{wait: leftoverSandboxWarningPeriod, containersEnded: true})
-	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(sandboxIDs, " ")
+	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(left, " ")
 	l.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
 	l.Events.Eventf(kube.NodeReference(l.node.Name, l.node.UID), corev1.EventTypeWarning, "SandboxLeft",
 		"%s stays in use: pod %s is gone or has finished, but its sandbox still has a network namespace. End it with: crictl stopp %s", e.Addr, pod, ids)
+	return nil
 }
 
 // isKubeletResponsive reports whether the Node is ready and the kubelet has renewed its Lease lately, using

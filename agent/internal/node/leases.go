@@ -10,8 +10,11 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -31,13 +34,10 @@ const (
 	// only while pods are starting on the node. When all pods of a full pool are replaced, most then take over an
 	// address of their own node, and only the rest waits for a lease to move.
 	minFreeTimeInScarcePool = 400 * time.Millisecond
-	// maxBlocksReadPerClaim is the maximum number of IPBlocks that the node reads in one attempt to lease spare
-	// addresses.
+	// maxBlocksReadPerClaim limits the IPBlocks that the node reads in one attempt to lease spare addresses.
 	maxBlocksReadPerClaim = 4
-	// maxSpareAddressBatches limits how many free addresses of a pool a node keeps. The limit is this factor
-	// times the number of addresses leased at once, plus one for each waiting pod. The limit has to exceed
-	// [addressDemand.wantedSpareAddressCount], or the node would yield spare addresses only to lease them
-	// again.
+	// maxSpareAddressBatches limits how many free addresses of a pool a node keeps ([surplusAddresses]). The limit has to
+	// exceed [addressDemand.wantedSpareAddressCount], or the node would yield spare addresses only to lease them again.
 	maxSpareAddressBatches = 2
 )
 
@@ -55,11 +55,8 @@ type leaseLoop struct {
 	freeSince map[netip.Addr]time.Time
 }
 
-// triggerReconcile makes the loop reconcile the node's leases as soon as possible.
 func (l *leaseLoop) triggerReconcile() { clock.Wake(l.wake) }
 
-// triggerIfLowOnAddresses makes the loop reconcile the node's leases if the node has too few spare addresses
-// of any of the pools.
 func (l *leaseLoop) triggerIfLowOnAddresses(families [][]lease.Pool) {
 	free := l.lessee.Free()
 	low := func(p lease.Pool) bool { return l.countMissingSpareAddresses(p, free) > 0 }
@@ -68,9 +65,6 @@ func (l *leaseLoop) triggerIfLowOnAddresses(families [][]lease.Pool) {
 	}
 }
 
-// watchPools registers event handlers that trigger [leaseLoop] when a pool in use changes. If the pool
-// shrinks or is deleted, some leases may be surplus. If its survey (the search for addresses already in use)
-// has finished, the node may lease spare addresses for the first time.
 func (a *Agent) watchPools() error {
 	return a.pools.informer.On(
 		func(was, is *v2beta1.SpiderIPPool) {
@@ -81,8 +75,6 @@ func (a *Agent) watchPools() error {
 		func(*v2beta1.SpiderIPPool) { a.leaseLoop.triggerReconcile() })
 }
 
-// run calls reconcile until ctx ends. It retries a failed call with a backoff that grows up to
-// [leaseLoopIdlePeriod].
 func (l *leaseLoop) run(ctx context.Context) error {
 	retries := backoff.NewExponentialBackOff(backoff.WithInitialInterval(leaseLoopBusyPeriod),
 		backoff.WithMaxInterval(leaseLoopIdlePeriod), backoff.WithMaxElapsedTime(0))
@@ -153,7 +145,6 @@ func (l *leaseLoop) countMissingSpareAddresses(p lease.Pool, free []netip.Addr) 
 	return missing
 }
 
-// recordWhenAddressesBecameFree updates freeSince from the current list of free addresses.
 func (l *leaseLoop) recordWhenAddressesBecameFree(free []netip.Addr) {
 	now := l.now()
 	since := make(map[netip.Addr]time.Time, len(free))
@@ -187,79 +178,107 @@ func (l *leaseLoop) isKeptForNextPod(addr netip.Addr, inScarcePool bool) bool {
 // recent lists the pools in use. An address counts for only one of them.
 func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool string) int,
 	justFreed func(addr netip.Addr, inScarcePool bool) bool) []netip.Addr {
+	// For each pool, kept counts the addresses kept so far, and waits counts the waiting pods.
 	kept, waits := make([]int, len(recent)), make([]int, len(recent))
 	for i, p := range recent {
 		waits[i] = waiting(p.Name)
 	}
 	var surplus []netip.Addr
 	for _, addr := range free {
-		keep, inScarcePool := poolNeedingFreeAddress(addr, recent, kept, waits)
-		if keep >= 0 {
-			kept[keep]++
-		} else if !justFreed(addr, inScarcePool) {
+		forPod, asSpare, inScarcePool := -1, -1, false
+		for i, p := range recent {
+			if !p.Ranges.Contains(addr) {
+				continue
+			}
+			inScarcePool = inScarcePool || p.Plenty == 0
+			if forPod < 0 && kept[i] < waits[i] {
+				forPod = i
+			}
+			if asSpare < 0 && kept[i] < maxSpareAddressBatches*p.Plenty+waits[i] {
+				asSpare = i
+			}
+		}
+		switch {
+		case forPod >= 0:
+			kept[forPod]++
+		case asSpare >= 0 && !inScarcePool:
+			kept[asSpare]++
+		case !justFreed(addr, inScarcePool):
 			surplus = append(surplus, addr)
 		}
 	}
 	return surplus
 }
 
-// poolNeedingFreeAddress returns the index in recent of the pool that needs a free address, or -1 if no pool does.
-// inScarcePool reports whether the address is in a pool that is too scarce for spare addresses. For each
-// pool, kept counts the addresses kept so far, and waits counts the waiting pods.
-func poolNeedingFreeAddress(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poolIndex int, inScarcePool bool) {
-	forPod, forReserve := -1, -1
-	for i, p := range recent {
-		if !p.Ranges.Contains(addr) {
-			continue
-		}
-		inScarcePool = inScarcePool || p.Plenty == 0
-		if forPod < 0 && kept[i] < waits[i] {
-			forPod = i
-		}
-		if forReserve < 0 && kept[i] < maxSpareAddressBatches*p.Plenty+waits[i] {
-			forReserve = i
-		}
-	}
-	if forPod >= 0 || inScarcePool {
-		return forPod, inScarcePool
-	}
-	return forReserve, false
-}
-
-// pauseBeforeNextReconcile returns how long the loop waits before it reconciles the node's leases again.
+// pauseBeforeNextReconcile returns a short pause if the loop has work that no event announces: ending an address's
+// cool-down, completing the yield of a lease, or yielding the lease of a freed address.
 func (l *leaseLoop) pauseBeforeNextReconcile() time.Duration {
-	due, ok := l.timeUntilScheduledWork()
+	now, recent := l.now(), l.demand.recentlyUsedPools()
+	passing := l.lessee.Where(func(e *lease.Entry) bool {
+		return e.State == lease.Cooling || e.State == lease.Yielding || e.State == lease.Placing
+	})
+	hasWork, due := len(passing) > 0, leaseLoopBusyPeriod
+	for _, e := range passing {
+		if l.coolDownShortener.mayEndCoolDownEarly(&e, recent) {
+			due = 0
+		} else if e.State == lease.Cooling {
+			due = min(due, l.lessee.FreeAt(&e).Sub(now))
+		}
+	}
+	for addr, since := range l.freeSince {
+		hasWork = hasWork || l.isKeptForNextPod(addr, false)
+		if l.isKeptForNextPod(addr, true) {
+			due = min(due, since.Add(minFreeTimeInScarcePool).Sub(now))
+		}
+	}
 	switch {
-	case !ok:
+	case !hasWork:
 		return leaseLoopIdlePeriod
-	case slices.ContainsFunc(l.demand.recentlyUsedPools(), func(p lease.Pool) bool { return p.Plenty == 0 }):
-		return min(max(due, minLeaseLoopPause), leaseLoopBusyPeriod)
+	case slices.ContainsFunc(recent, func(p lease.Pool) bool { return p.Plenty == 0 }):
+		return max(due, minLeaseLoopPause)
 	}
 	return leaseLoopBusyPeriod
 }
 
-// timeUntilScheduledWork returns the time until the loop has work that no event announces: ending an address's
-// cool-down, completing the yield of a lease, or yielding the lease of a freed address. ok is false if there
-// is no such work.
-func (l *leaseLoop) timeUntilScheduledWork() (in time.Duration, ok bool) {
-	now, recent := l.now(), l.demand.recentlyUsedPools()
-	in = leaseLoopBusyPeriod
-	passing := l.lessee.Where(func(e *lease.Entry) bool {
-		return e.State == lease.Cooling || e.State == lease.Yielding || e.State == lease.Placing
+// coolDownShortener finds released addresses that may be reused before their cool-down ends. Two conditions must
+// both hold: the node holds no spare addresses of the address's pool, and the network namespaces of the
+// address's sandboxes are gone. A CNI DEL alone does not prove that an address is unused, because some
+// plugins call the IPAM before they remove the interface. The runtime removes the network namespace some
+// milliseconds later.
+type coolDownShortener struct {
+	pods *agent.Pods
+	// netns is empty if every address cools down for the full time.
+	netns netnsDir
+}
+
+// newCoolDownShortener ends no cool-down early if the administrator has configured a longer one than the default.
+func newCoolDownShortener(p *agent.Pods, netns netnsDir, c *daemon.Config) coolDownShortener {
+	if c.CoolDown.Duration > daemon.DefaultConfig().CoolDown.Duration {
+		netns = ""
+	}
+	return coolDownShortener{pods: p, netns: netns}
+}
+
+// entriesReusableNow returns the entries whose addresses may go to another pod now, before their cool-down ends.
+func (r *coolDownShortener) entriesReusableNow(entries []lease.Entry, recent []lease.Pool) []lease.Entry {
+	return slices.DeleteFunc(entries, func(e lease.Entry) bool {
+		if !r.mayEndCoolDownEarly(&e, recent) {
+			return true
+		}
+		for _, found := range e.Netns {
+			if r.netns.existenceOfSandbox(found) != sandboxGone {
+				return true
+			}
+		}
+		return false
 	})
-	for _, e := range passing {
-		if l.coolDownShortener.mayEndCoolDownEarly(&e, recent) {
-			in = 0
-		} else if e.State == lease.Cooling {
-			in = min(in, l.lessee.FreeAt(&e).Sub(now))
-		}
-	}
-	ok = len(passing) > 0
-	for addr, since := range l.freeSince {
-		ok = ok || l.isKeptForNextPod(addr, false)
-		if l.isKeptForNextPod(addr, true) {
-			in = min(in, since.Add(minFreeTimeInScarcePool).Sub(now))
-		}
-	}
-	return in, ok
+}
+
+// mayEndCoolDownEarly reports whether a released address may be reused as soon as its sandboxes are gone,
+// without the full cool-down. The result is false while the address's pod is live, because the pod's next
+// sandbox gets the address again.
+func (r *coolDownShortener) mayEndCoolDownEarly(e *lease.Entry, recent []lease.Pool) bool {
+	scarce := func(p lease.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
+	return r.netns != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&
+		!r.pods.IsLive(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 }

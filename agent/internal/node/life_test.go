@@ -55,7 +55,7 @@ func (s *realServer) begin(t *testing.T, node string, disk *leasetest.Disk) *lif
 	follow(t, l.pods.Informer)
 	follow(t, l.pools.informer)
 	follow(t, l.pools.reservedIPs)
-	follow(t, l.namespaces.informer)
+	follow(t, l.namespaces)
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := errors.Join(l.watchPods(ctx), l.endpoints.RefillCacheFromList(ctx)); err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -78,21 +77,4 @@ func (a *Agent) appendMissingBlocks(ctx context.Context, blocks []lease.Block, a
 		}
 	}
 	return blocks, nil
-}
-
-// namespaceMayUse reports whether pods of the namespace are allowed to use the address, according to the
-// cached pools and namespaces.
-func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
-	var labels map[string]string
-	if stored, err := a.namespaces.get(namespace); err == nil {
-		labels = stored.Labels
-	}
-	return holder.NamespaceMayUse(a.pools.List(), namespace, labels, addr)
-}
-
-// reportLostJournal records an event on the Node about a lost journal.
-func (a *Agent) reportLostJournal(addressesInUse int) {
-	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "JournalLost",
-		"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
-		addressesInUse, lostJournalQuarantineDuration)
 }

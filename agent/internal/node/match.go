@@ -106,13 +106,3 @@ func matchIfNetworkUnchanged(q *cni.AddRequest) func(lease.Kept) lease.Match {
 		return lease.SamePlace
 	}
 }
-
-// networkToStore returns the network that is stored with each address of the interface. Any pod's addresses may be kept
-// later, if a StatefulSet adopts the pod.
-func (x *addition) networkToStore() selection.NetworkConfig {
-	n := selection.NetworkConfig{Name: x.In.Config.Name, Link: x.In.Config.Link}
-	if x.IsAhead() {
-		n.Name = cmp.Or(n.Name, selection.UnnamedNetwork)
-	}
-	return n
-}

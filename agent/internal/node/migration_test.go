@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/agent"
 	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -36,7 +35,7 @@ func TestFailedMigrationReturnsTheLeaseToANodeThatHasLostItsJournal(t *testing.T
 			wantLessee := func(want *life) {
 				t.Helper()
 				ctx := t.Context()
-				if err := errors.Join(from.resyncBlocks(ctx), from.lessee.Tidy(ctx), agent.Find[*machines.Feature](from.features).ReclaimAfterFailedMigration(ctx)); err != nil {
+				if err := errors.Join(from.resyncBlocks(ctx), from.lessee.Tidy(ctx), featureOf[*machines.Feature](from.features).ReclaimAfterFailedMigration(ctx)); err != nil {
 					t.Fatal(err)
 				}
 				b := apitest.Must[lease.Block](t)(from.Cluster.Block(ctx, lease.Name(lease.BlockOf(addr))))

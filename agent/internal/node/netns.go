@@ -47,8 +47,7 @@ func normalizeRunPath(path string) string {
 	return strings.TrimPrefix(filepath.Clean(path), "/var")
 }
 
-// deviceAndInode returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if the
-// directory does not exist.
+// deviceAndInode returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if it does not exist.
 func (d netnsDir) deviceAndInode() string {
 	info, err := os.Stat(string(d))
 	if err != nil {
@@ -61,18 +60,15 @@ func (d netnsDir) deviceAndInode() string {
 	return fmt.Sprintf("%d:%d", stat.Dev, stat.Ino)
 }
 
-// sandboxExistence says whether a sandbox exists, judging by the directory of network namespaces.
 type sandboxExistence int
 
 const (
-	// sandboxExistenceUnknown means that the directory does not show whether the sandbox exists.
 	sandboxExistenceUnknown sandboxExistence = iota
 	sandboxPresent
 	sandboxGone
 )
 
-// existenceOfSandbox reports whether a sandbox is present, is gone, or cannot be judged. fileID is the value that
-// [netnsDir.netnsFileID] returned at the sandbox's CNI ADD.
+// existenceOfSandbox judges a sandbox by the value that [netnsDir.netnsFileID] returned at its CNI ADD.
 func (d netnsDir) existenceOfSandbox(fileID string) sandboxExistence {
 	id, name, ok := strings.Cut(fileID, "/")
 	if !ok {
@@ -90,19 +86,15 @@ func (d netnsDir) existenceOfSandbox(fileID string) sandboxExistence {
 	return sandboxExistenceUnknown
 }
 
-// podSandboxes groups the sandboxes of a pod by whether they still exist.
 type podSandboxes struct {
-	// present lists the container IDs of the sandboxes that still exist. gone lists the IDs of removed
-	// sandboxes.
+	// present and gone list container IDs.
 	present, gone []string
 	// anyUnknown is set if the pod may have a sandbox that is listed neither as present nor as gone.
 	anyUnknown bool
 }
 
-// allGone reports whether all sandboxes are gone.
 func (t *podSandboxes) allGone() bool { return !t.anyUnknown && len(t.present) == 0 }
 
-// groupSandboxesByExistence checks which of the sandboxes in a pod's journal entries still exist.
 func (d netnsDir) groupSandboxesByExistence(entries []lease.Entry) (t podSandboxes) {
 	for _, e := range entries {
 		sandboxes := e.Sandboxes()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -21,12 +22,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// assignmentOutcome is the outcome of an ADD that has assigned addresses to an interface of a pod.
 type assignmentOutcome struct {
 	pod      *corev1.Pod
 	selected selection.SelectedPools
-	// addresses are the journal entries of the interface's current addresses. lostByMove holds the addresses
-	// that the pod lost by moving to this node.
+	// addresses are the journal entries of the interface's current addresses.
 	addresses  []lease.Entry
 	lostByMove lossReasonByAddress
 	// lostWithNetwork holds the addresses that the interface had in a different network, or in a part of a
@@ -39,6 +38,42 @@ type assignmentOutcome struct {
 
 // podWarning is a warning event for a pod that starts although some of its settings have no effect.
 type podWarning struct{ reason, text string }
+
+// reportOutcome records the events of a CNI ADD, and does not wait for them to be written.
+func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
+	if err == nil && x.PoolsErr == nil {
+		a.recordPodWarningEvents(x, entries)
+	}
+	if err == nil {
+		a.warnIfKeptAddressesReserved(x.Pod.Object, entries)
+	}
+	for _, c := range x.candidates {
+		c.Report(entries, err)
+	}
+}
+
+func (a *Agent) recordPodWarningEvents(x *addition, entries []lease.Entry) {
+	s := assignmentOutcome{pod: x.Pod.Object, selected: x.Selected, addresses: entries, lostByMove: x.lostByMove, lostWithNetwork: maps.Clone(x.Kept)}
+	maps.DeleteFunc(s.lostByMove, func(addr netip.Addr, _ string) bool { return x.IsRequested(addr) })
+	maps.DeleteFunc(s.lostWithNetwork, func(addr netip.Addr, reason string) bool { return reason == "" || x.IsRequested(addr) })
+	if s.selected.Last && len(s.selected.Routes) > 0 {
+		var err error
+		uid := entries[0].Owner.PodUID
+		if s.podAddresses, err = agent.AssignedConfigs(a.lessee, func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
+			s.selected.Routes = nil // It is unknown which routes were dropped.
+		}
+	}
+	poolOf := func(addr netip.Addr, pool string) string {
+		if now, ok := a.pools.findPoolOfAddress(addr, pool); ok {
+			return now.Name
+		}
+		return pool
+	}
+	about := kube.PodReference(s.pod.Namespace, s.pod.Name, s.pod.UID)
+	for _, n := range s.podWarnings(a.config.Identities(), poolOf) {
+		a.Events.Event(about, corev1.EventTypeWarning, n.reason, n.text)
+	}
+}
 
 // podWarnings returns the warnings for the author of the pod. poolOf returns the current name of the pool that
 // contains an address.
@@ -63,8 +98,6 @@ func (s *assignmentOutcome) podWarnings(rules identity.AddressKeepingRules, pool
 	return all
 }
 
-// replacedAddressWarnings returns a warning for each pinned address that the pod lost by moving to another node or
-// network.
 func (s *assignmentOutcome) replacedAddressWarnings() (warnings []podWarning) {
 	for _, e := range s.addresses {
 		for after, lost := range map[string]lossReasonByAddress{" after its move": s.lostByMove, "": s.lostWithNetwork} {
@@ -127,28 +160,6 @@ func (s *assignmentOutcome) podRequestAllowsPool(pool string, version int64) boo
 	return s.selected.Default || len(s.selected.Chosen) > 0 || s.selected.IsUnserved(version) || !asksForAny ||
 		slices.ContainsFunc(s.selected.Of(version), func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
 		slices.ContainsFunc(s.selected.Refused, func(r selection.PoolRefusal) bool { return r.Pool == pool })
-}
-
-// recordPodWarningEvents records a warning event on the pod for each problem with an assignment, such as a setting
-// that had no effect. The CNI ADD does not wait for the events to be written.
-func (a *Agent) recordPodWarningEvents(s *assignmentOutcome) {
-	if s.selected.Last && len(s.selected.Routes) > 0 {
-		var err error
-		uid := s.addresses[0].Owner.PodUID
-		if s.podAddresses, err = agent.AssignedConfigs(a.lessee, func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
-			s.selected.Routes = nil // It is unknown which routes were dropped.
-		}
-	}
-	poolOf := func(addr netip.Addr, pool string) string {
-		if now, ok := a.pools.findPoolOfAddress(addr, pool); ok {
-			return now.Name
-		}
-		return pool
-	}
-	about := kube.PodReference(s.pod.Namespace, s.pod.Name, s.pod.UID)
-	for _, n := range s.podWarnings(a.config.Identities(), poolOf) {
-		a.Events.Event(about, corev1.EventTypeWarning, n.reason, n.text)
-	}
 }
 
 // warnIfKeptAddressesReserved records an event for each pinned address that a pod gets again although a

@@ -8,27 +8,24 @@ import (
 	"time"
 
 	"go4.org/netipx"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/base/host"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 // nodeAddressCheckPeriod is how often the agent reads the addresses of its node's interfaces from the kernel.
 // Further work is needed only if one of the addresses is in a pool.
 const nodeAddressCheckPeriod = 2 * time.Second
 
-// keepNodeAddressesFromPods prevents pods from getting addresses that this node's own interfaces use. It runs
-// until ctx ends.
+// keepNodeAddressesFromPods prevents pods from getting addresses that this node's own interfaces use, until ctx ends.
 func (a *Agent) keepNodeAddressesFromPods(ctx context.Context) error {
 	poolChanged := make(chan struct{}, 1)
 	err := a.pools.informer.On(func(was, is *v2beta1.SpiderIPPool) {
 		if was == nil || was.Generation != is.Generation {
 			clock.Wake(poolChanged) // Pods may be waiting for the pool.
 		}
-	}, func(*v2beta1.SpiderIPPool) {})
+	}, nil)
 	if err != nil {
 		return err
 	}
@@ -48,15 +45,17 @@ func (a *Agent) keepNodeAddressesFromPods(ctx context.Context) error {
 	}
 }
 
-// nodeAddressesInPools returns this node's own addresses that are in a pool, each with the name of its
-// interface.
+// nodeAddressesInPools returns this node's own addresses that are in a pool, each with the name of its interface.
 func (a *Agent) nodeAddressesInPools() (map[netip.Addr]string, error) {
 	all, err := host.Addresses()
 	if err != nil {
 		return nil, err
 	}
 	subnets, err := a.pools.subnets()
-	if err != nil || !slices.ContainsFunc(all, func(p netip.Prefix) bool { return a.isInPool(subnets, p.Addr()) }) {
+	isInPool := func(p netip.Prefix) bool {
+		return p.Addr().IsGlobalUnicast() && subnets.Contains(p.Addr()) && a.pools.encodedGatewayAndRoutes(p.Addr()) != nil
+	}
+	if err != nil || !slices.ContainsFunc(all, isInPool) {
 		return nil, err
 	}
 	interfaces, err := host.Interfaces()
@@ -66,7 +65,7 @@ func (a *Agent) nodeAddressesInPools() (map[netip.Addr]string, error) {
 	own := map[netip.Addr]string{}
 	for _, i := range interfaces {
 		for _, p := range i.Addrs {
-			if a.isInPool(subnets, p.Addr()) {
+			if isInPool(p) {
 				own[p.Addr()] = i.Name
 			}
 		}
@@ -84,15 +83,4 @@ func (p *poolCache) subnets() (*netipx.IPSet, error) {
 		}
 	}
 	return b.IPSet()
-}
-
-// isInPool reports whether a pool could assign the address to a pod. subnets is the set of all pools'
-// subnets.
-func (a *Agent) isInPool(subnets *netipx.IPSet, addr netip.Addr) bool {
-	return addr.IsGlobalUnicast() && subnets.Contains(addr) && a.pools.encodedGatewayAndRoutes(addr) != nil
-}
-
-// nodeReference returns the reference to this agent's Node, for events.
-func (a *Agent) nodeReference() *corev1.ObjectReference {
-	return kube.NodeReference(a.node.Name, a.node.UID)
 }

@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
 	pernode "github.com/holdfast-ipam/holdfast/internal/feature/pernode/onnode"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
@@ -43,7 +42,7 @@ func TestNodeAndPodsHaveEventsWhenTheNumberChangesUnderThem(t *testing.T) {
 	s := startServer(t)
 	l := s.numbered(t, "under-pods", 1)
 	s.rail(t, "under-pods", "10.186.0.0/16", 24, l)
-	if err := agent.Find[*pernode.Feature](l.features).Watch(); err != nil {
+	if err := featureOf[*pernode.Feature](l.features).Watch(); err != nil {
 		t.Fatal(err)
 	}
 	addr := l.addNIC(t, l.bear(t, "renumbered", false), apitest.PCIDevice(1), "under-pods")
@@ -68,6 +67,6 @@ func TestPodHasAnEventWhenItsKeptAddressIsInAFormerPart(t *testing.T) {
 
 	l.renumber(t, "3")
 	l.leaves(t, pod, nic)
-	agent.Find[*pernode.Feature](l.features).Resync() // The address is gone before the next pod asks.
+	featureOf[*pernode.Feature](l.features).Resync() // The address is gone before the next pod asks.
 	l.awaitEvents(t, fmt.Sprintf("gets another address instead of %s: pool former-part gives node former-part the part 10.187.3.0/24", second))
 }

@@ -2,15 +2,18 @@ package node
 
 import (
 	"context"
+	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
-// addressOwnerOfPod returns what the pod's addresses belong to: the pod itself, or something that outlives
-// it, such as a StatefulSet pod's name or a virtual machine.
+// addressOwnerOfPod returns what the pod's addresses belong to: the pod itself, or an identity that outlives it.
 func (a *Agent) addressOwnerOfPod(pod *corev1.Pod) identity.Identity {
 	return a.config.Identities().IdentityOf(pod)
 }
@@ -67,4 +70,22 @@ func (a *Agent) watchPods(ctx context.Context) error {
 				a.endpoints.Enqueue(pod.Namespace, id.Name)
 			}
 		})
+}
+
+// namespaceMayUse reports whether pods of the namespace are allowed to use the address, according to the
+// cached pools and namespaces.
+func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
+	var labels map[string]string
+	if stored, ok := a.namespaces.Get(namespace); ok {
+		labels = stored.Labels
+	}
+	return holder.NamespaceMayUse(a.pools.List(), namespace, labels, addr)
+}
+
+// mayHaveNetworkGroupAnnotation reports whether a namespace is annotated with a group of networks, which the
+// webhook adds to its pods. For a namespace that is not cached, that cannot be ruled out.
+func (a *Agent) mayHaveNetworkGroupAnnotation(name string) bool {
+	namespace, ok := a.namespaces.Get(name)
+	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) ||
+		metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationNetworkGroup)
 }

@@ -20,17 +20,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// poolCache caches the SpiderIPPools and SpiderReservedIPs, and computes which
-// addresses of a pool pods may get. Each pool is parsed once per version, when it is
-// first used.
+// poolCache caches the SpiderIPPools and SpiderReservedIPs, and computes which addresses of a pool pods may get.
+// Each pool is parsed once per version, when it is first used.
 type poolCache struct {
 	informer    watch.Informer[*v2beta1.SpiderIPPool]
 	reservedIPs watch.Informer[*v2beta1.SpiderReservedIP]
 	// node returns this agent's Node, or nil if it is not cached.
 	node func() *corev1.Node
 
-	mu sync.Mutex
-	// parsed caches the parsed addresses of each pool, by pool name.
+	mu     sync.Mutex
 	parsed map[string]parsedPool
 	// excluded holds the addresses of all SpiderReservedIPs. excludedVersions lists the UIDs and
 	// resourceVersions of those objects, to detect when the set is outdated.
@@ -82,7 +80,6 @@ func SlimPool(pool *v2beta1.SpiderIPPool) {
 	pool.Status = status
 }
 
-// defaultPoolIndex is the name of the informer index of the pools with spec.default.
 const defaultPoolIndex = "default"
 
 // PoolIndexers returns the indexes of the cache of pools.
@@ -196,7 +193,6 @@ func (p *poolCache) findReservation(addr netip.Addr) (name string, ok bool) {
 	return "", false
 }
 
-// forgetParsedPool drops the parsed ranges of a pool that is not in use any more.
 func (p *poolCache) forgetParsedPool(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,6 +209,11 @@ func isFullyLeased(pool *v2beta1.SpiderIPPool) bool {
 // isPoolSplitPerNode reports whether the pool is divided into one subnet for each node (spec.perNode). Such a
 // subnet is called the node's part.
 func isPoolSplitPerNode(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
+
+// isSameSpec reports whether two copies are of the same pool, and of the same generation of its spec.
+func isSameSpec(x, y *v2beta1.SpiderIPPool) bool {
+	return x.Name == y.Name && x.UID == y.UID && x.Generation == y.Generation
+}
 
 // nodesShareSubnetOfPool reports whether the status of a pool with spec.perNode says that several nodes share one
 // subnet. That happens if their labels give them the same node number.

@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/netip"
-	"slices"
 	"strings"
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
@@ -15,7 +13,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// journalChangedMessage is the reason given when the journal changed while a release request was handled.
 const journalChangedMessage = "it has changed meanwhile: ask again"
 
 // handleManualAddressRelease serves an operator's request to release an address. For an assigned address, it
@@ -29,10 +26,12 @@ func (a *Agent) handleManualAddressRelease(ctx context.Context, q *cni.ReleaseRe
 	if err := a.checkReadyToAssign(); err != nil {
 		return nil, err
 	}
-	e, ok := a.journalEntryOfAddress(q.Address)
-	switch {
-	case !ok:
+	found := a.lessee.Where(func(e *lease.Entry) bool { return e.Addr == q.Address })
+	if len(found) == 0 {
 		return &cni.ReleaseResult{Reason: "no pod of node " + a.node.Name + " has it, and the node gives up its lease when another node needs it"}, nil
+	}
+	e := found[0]
+	switch {
 	case e.InConflict():
 		return a.endIPConflictQuarantine(q)
 	case e.State == lease.Assigned, e.State == lease.Placing && !e.GivenUp():
@@ -43,16 +42,6 @@ func (a *Agent) handleManualAddressRelease(ctx context.Context, q *cni.ReleaseRe
 	return &cni.ReleaseResult{Reason: "it is released already: it is " + string(e.State)}, nil
 }
 
-func (a *Agent) journalEntryOfAddress(addr netip.Addr) (lease.Entry, bool) {
-	entries := a.lessee.Entries()
-	i := slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr == addr })
-	if i < 0 {
-		return lease.Entry{}, false
-	}
-	return entries[i], true
-}
-
-// endIPConflictQuarantine ends the quarantine of an address that had an IP conflict.
 func (a *Agent) endIPConflictQuarantine(q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 	result := &cni.ReleaseResult{Released: true, Reason: "pods can have it, although an external host had it at the last probe"}
 	if q.DryRun {
@@ -77,16 +66,18 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 	if err != nil {
 		return nil, err
 	}
-	if a.pods.IsLocalWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
-		return &cni.ReleaseResult{Reason: "pod " + name + " has it: delete the pod"}, nil
-	}
 	if !a.pods.IsLocalWithUID(pod, uid) {
 		pod = nil
+	} else if !cluster.AllContainersFinished(pod) {
+		return &cni.ReleaseResult{Reason: "pod " + name + " has it: delete the pod"}, nil
 	}
 	entries := a.lessee.OfPod(uid)
 	if len(entries) == 0 { // A DEL came while the pod was being fetched.
 		return &cni.ReleaseResult{Reason: journalChangedMessage}, nil
 	}
+	unknownSandbox := &cni.ReleaseResult{Reason: fmt.Sprintf(
+		"pod %s is gone or has finished, but node %s does not show whether its sandbox is: the agent releases the address by itself, after the time that the kubelet has to end the sandbox",
+		name, a.node.Name)}
 	seen := a.netns.groupSandboxesByExistence(entries)
 	switch {
 	case len(seen.present) > 0:
@@ -94,14 +85,17 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 			"pod %s is gone or has finished, but its sandbox still has a network namespace on node %s. End it there with: crictl stopp %s",
 			name, a.node.Name, strings.Join(seen.present, " "))}, nil
 	case !seen.allGone():
-		return a.releaseRefusalForUnknownSandbox(name), nil
+		return unknownSandbox, nil
 	case !q.DryRun:
 		defer a.leaks.explainReleasesOfPod(assignment.ByCommand, uid)()
 		if err := a.leaks.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
 			return nil, err
 		}
-		if now, ok := a.journalEntryOfAddress(q.Address); ok && now.Owner == e.Owner && now.State == lease.Assigned {
-			return a.releaseRefusalForUnknownSandbox(name), nil
+		isStillAssigned := func(now *lease.Entry) bool {
+			return now.Addr == e.Addr && now.Owner == e.Owner && now.State == lease.Assigned
+		}
+		if len(a.lessee.Where(isStillAssigned)) > 0 {
+			return unknownSandbox, nil
 		}
 	}
 	reason := "pod " + name + ", which had it, is gone or has finished"
@@ -111,11 +105,4 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 		}
 	}
 	return &cni.ReleaseResult{Released: true, Reason: reason}, nil
-}
-
-// releaseRefusalForUnknownSandbox returns the response for a pod whose sandboxes may or may not still exist.
-func (a *Agent) releaseRefusalForUnknownSandbox(pod string) *cni.ReleaseResult {
-	return &cni.ReleaseResult{Reason: fmt.Sprintf(
-		"pod %s is gone or has finished, but node %s does not show whether its sandbox is: the agent releases the address by itself, after the time that the kubelet has to end the sandbox",
-		pod, a.node.Name)}
 }

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"net/netip"
 	"slices"
 
@@ -15,38 +17,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// addressOwnerOfAttachment returns the pod UID and interface of a CNI attachment, which together own its
-// addresses.
-func addressOwnerOfAttachment(at cni.Attachment) lease.Owner {
-	return lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}
-}
-
-// sandboxOf returns the sandbox of an attachment.
 func sandboxOf(at cni.Attachment) lease.Sandbox {
-	return lease.Sandbox{Owner: addressOwnerOfAttachment(at), Container: at.ContainerID}
-}
-
-// masterInterfaceOf returns the master interface that an ADD names, or nil.
-func masterInterfaceOf(q *cni.AddRequest) *selection.ParentInterface {
-	if q.Master == nil {
-		return nil
-	}
-	return &selection.ParentInterface{Name: q.Master.Name, Addresses: q.Master.Addresses}
+	return lease.Sandbox{Owner: lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}, Container: at.ContainerID}
 }
 
 // newLeaseRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
 // enough for a pod that already has addresses.
 func newLeaseRequest(q *cni.AddRequest) lease.Request {
 	return lease.Request{
-		Owner:     addressOwnerOfAttachment(q.Attachment),
+		Owner:     sandboxOf(q.Attachment).Owner,
 		Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name,
 	}
 }
 
-// withAddressOwnerFromPod returns the request with two facts added from the Pod object. The first is what the
-// addresses belong to, such as a StatefulSet pod's name or a virtual machine. The second is the pod's
-// top-level owner, which the SpiderEndpoint shows.
+// withAddressOwnerFromPod adds to a request what only the Pod object shows: the identity to which the addresses belong,
+// and the pod's top-level owner, which the SpiderEndpoint shows.
 func withAddressOwnerFromPod(r lease.Request, pod *selection.Pod) lease.Request {
 	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
 		r.Owner.PodUID = pod.UID
@@ -68,24 +54,40 @@ func (a *Agent) buildRequest(x *addition) {
 	if len(x.In.IPAMClaim.IPs) > 0 {
 		r.HeldFor = ipamclaim.PinHolder(r.Namespace, x.In.IPAMClaim.Name).Identity()
 	}
-	network := x.networkToStore()
-	use := cluster.AddressUse{Network: network.Name, Link: network.Link, PodOrder: cluster.OrderOfPod(x.Pod.Object)}
+	// The network is stored with each address: any pod's addresses may be kept later, if a StatefulSet adopts the pod.
+	use := cluster.AddressUse{Network: x.In.Config.Name, Link: x.In.Config.Link, PodOrder: cluster.OrderOfPod(x.Pod.Object)}
+	if x.IsAhead() {
+		use.Network = cmp.Or(use.Network, selection.UnnamedNetwork)
+	}
 	r.Renew = func(_ netip.Addr, stored json.RawMessage) json.RawMessage {
 		return cluster.WithUse(stored, use)
 	}
-	if x.Selected, x.PoolsErr = x.selectPools(); x.PoolsErr == nil {
-		x.PoolsErr = a.addPoolsToRequest(x, use)
-	}
+	x.PoolsErr = a.selectPools(x, use)
 	if r.Match = nil; r.Sticky {
 		x.judgeKeptAddresses()
 		r.Unsurveyed = func(stored json.RawMessage) bool { return a.surveys.isFirstSurveyPending(x, stored) }
 	}
 }
 
-// addPoolsToRequest adds the addresses that the interface may have of the selected pools, with the pod's routes for
-// that interface.
-func (a *Agent) addPoolsToRequest(x *addition, use cluster.AddressUse) (err error) {
-	r, selected := &x.Request, x.Selected
+// selectPools selects the pools, and adds their addresses that the interface may have to the request, with the pod's
+// routes for that interface. If no pool fits, the error is a [cni.Error], unless the pod only has to wait for its
+// automatic pool.
+func (a *Agent) selectPools(x *addition, use cluster.AddressUse) error {
+	choose := selection.Select
+	if x.Bare.Sticky { // An interface that keeps its addresses may need no pool for an IP version.
+		choose = selection.SelectByVersion
+	}
+	x.Selected = selection.SelectedPools{}
+	selected, err := choose(x.In)
+	switch {
+	case errors.Is(err, selection.ErrPoolAwaited):
+		return err
+	case err != nil:
+		return agent.InvalidConfigError(err)
+	}
+	selected.CleanGateway = selected.CleanGateway || x.CNI.CleanGateway
+	x.Selected = selected // It keeps all routes of the pod, for the warnings.
+	r := &x.Request
 	if !x.IsAhead() {
 		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
 			return err

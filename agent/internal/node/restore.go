@@ -34,8 +34,7 @@ import (
 // another node has not yielded yet.
 const journalReplayRetryPause = 2 * time.Second
 
-// journalReplay writes the journal back to the API server after a restore of etcd. isPending holds from the moment
-// that the restore is noticed until run has waited for the other nodes.
+// journalReplay writes the journal back to the API server after a restore of etcd.
 type journalReplay struct {
 	*daemon.Daemon
 	lessee    *lease.Lessee
@@ -44,8 +43,8 @@ type journalReplay struct {
 	running   atomic.Bool
 }
 
-// isPending reports whether etcd was restored and this node has not finished replaying its journal.
-// Until it has, a journal entry does not prove that the node has the lease.
+// isPending holds from the moment that a restore is noticed until run has waited for the other nodes. Meanwhile a
+// journal entry does not prove that the node has the lease.
 func (r *journalReplay) isPending() bool {
 	_, pending := r.History.PendingJournalReplay()
 	return pending || r.running.Load()
@@ -99,8 +98,7 @@ func (r *journalReplay) run(ctx context.Context, journalLost bool) {
 // still leases, and again whenever fewer blocks with such addresses are left.
 const JournalReplayedMessage = "the journal is restated"
 
-// replayLeases writes all leases and pins from the journal to the API server again, after a restore of etcd. It
-// returns the IPBlocks that need another attempt.
+// replayLeases writes all leases and pins of the journal again, and returns the IPBlocks that need another attempt.
 func (r *journalReplay) replayLeases(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
 	leases, err := r.blocks.list(ctx)
 	if err != nil {

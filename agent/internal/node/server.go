@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"path/filepath"
 	"strings"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -26,7 +29,7 @@ func (a *Agent) socketHandler() http.Handler {
 	registerCNIHandler(mux, a, "POST "+cni.PathDel, a.handleCNIDel)
 	registerCNIHandler(mux, a, "POST "+cni.PathCheck, a.handleCNICheck)
 	registerCNIHandler(mux, a, "POST "+cni.PathGC, a.handleCNIGC)
-	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinationAndNoteInterface)
+	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinatorSettingsRequest)
 	registerCNIHandler(mux, a, "POST "+cni.PathRelease, a.handleManualAddressRelease)
 	mux.Handle("GET "+inspect.PathMetrics, a.Metrics.Handler())
 	mux.HandleFunc("GET "+inspect.PathHistory, a.serveAddressHistory)
@@ -66,12 +69,13 @@ func registerCNIHandler[Q, R any](mux *http.ServeMux, a *Agent, pattern string, 
 	})
 }
 
-// serveWithMetricsAndLog calls serve for a request, and records the outcome in the metrics and the log.
 func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
 	begin := a.Now()
 	var addresses []slog.Attr
 	if del, ok := any(q).(*cni.DelRequest); ok {
-		addresses = a.addressLogAttrsOfSandbox(del.Attachment)
+		if entries := a.lessee.Where(matchAttachment(del.Attachment)); len(entries) > 0 {
+			addresses = append(addresses, slog.String("address", join(entries, ",", func(e lease.Entry) string { return e.Addr.String() })))
+		}
 	}
 	result, err := serve(metrics.WithRequestCause(ctx, filepath.Base(path)), q)
 	took := a.Now().Sub(begin)
@@ -81,25 +85,70 @@ func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string
 	return result, err
 }
 
-// addressLogAttrsOfSandbox returns the log attributes for the addresses that an interface of a sandbox has.
-func (a *Agent) addressLogAttrsOfSandbox(at cni.Attachment) []slog.Attr {
-	entries := a.lessee.Where(matchAttachment(at))
-	if len(entries) == 0 {
-		return nil
-	}
-	return []slog.Attr{joinLogValues("address", entries, func(e lease.Entry) string { return e.Addr.String() })}
+// assignmentError adds the selected pools to the error of an assignment, and leaves its text unchanged.
+type assignmentError struct {
+	error
+	pools []string
 }
 
-// joinLogValues returns one log attribute with a value for each item, separated by commas.
-func joinLogValues[T any](key string, items []T, format func(T) string) slog.Attr {
-	values := make([]string, len(items))
+// Unwrap returns the error of the assignment.
+func (e *assignmentError) Unwrap() error { return e.error }
+
+// withPools returns err with the pools of the interface, for the metrics.
+func (x *addition) withPools(err error) error {
+	failed := &assignmentError{error: err}
+	for _, pool := range x.Pools() {
+		failed.pools = append(failed.pools, pool.Name)
+	}
+	return failed
+}
+
+// observeRefusal records in the metrics whether a request has failed that a pod needs to start.
+func (a *Agent) observeRefusal(path string, q any, err error) {
+	var at cni.Attachment
+	switch q := q.(type) {
+	case *cni.AddRequest:
+		at = q.Attachment
+	case *cni.CoordinationRequest:
+		at = q.Attachment
+	default:
+		return
+	}
+	request := metrics.PodRequest{Path: path, Namespace: at.Pod.Namespace, Pod: at.Pod.Name, Interface: at.Interface}
+	if err == nil {
+		a.metrics.Refusals.Grant(request)
+		return
+	}
+	refusal := metrics.Refusal{Sandbox: at.ContainerID, Reason: metrics.RefusedError}
+	if failed, ok := errors.AsType[*assignmentError](err); ok {
+		refusal.Pools = failed.pools
+	}
+	if exhausted, ok := errors.AsType[*lease.ExhaustedError](err); ok {
+		refusal.Reason, refusal.Pools = metrics.RefusedExhausted, exhausted.Pools
+	} else if isFaultOfRequest(path, err) {
+		refusal.Reason = metrics.RefusedRequest
+	}
+	a.metrics.Refusals.Refuse(request, refusal)
+}
+
+// isFaultOfRequest reports whether an error follows from what a pod or its network asks for. A tenant can cause
+// such an error on a sound node.
+func isFaultOfRequest(path string, err error) bool {
+	_, isTaken := errors.AsType[*lease.TakenError](err)
+	lacksPool := errors.Is(err, selection.ErrPoolAwaited)
+	lacksObject := path == cni.PathAdd && errors.Is(err, agent.ErrRetrySoon)
+	return isTaken || lacksPool || lacksObject || agent.CNIError(err).Code == uint(cnitypes.ErrInvalidNetworkConfig)
+}
+
+// join formats each item, and puts the separator between them.
+func join[T any](items []T, separator string, format func(T) string) string {
+	texts := make([]string, len(items))
 	for i, item := range items {
-		values[i] = format(item)
+		texts[i] = format(item)
 	}
-	return slog.String(key, strings.Join(values, ","))
+	return strings.Join(texts, separator)
 }
 
-// logRequest writes one log line for a request.
 func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err error, took time.Duration, more ...slog.Attr) {
 	level, outcome := slog.LevelInfo, "ok"
 	if err != nil {
@@ -117,8 +166,8 @@ func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err 
 	}
 	if r, ok := result.(*cni.AddResult); ok && r != nil {
 		attrs = append(attrs,
-			joinLogValues("address", r.Addresses, func(a cni.Address) string { return a.Prefix.String() }),
-			joinLogValues("pool", r.Addresses, func(a cni.Address) string { return a.Pool }))
+			slog.String("address", join(r.Addresses, ",", func(a cni.Address) string { return a.Prefix.String() })),
+			slog.String("pool", join(r.Addresses, ",", func(a cni.Address) string { return a.Pool })))
 	}
 	if err != nil {
 		attrs = append(attrs, slog.Any("err", err))
@@ -126,15 +175,14 @@ func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err 
 	a.Log.LogAttrs(ctx, level, "request", attrs...)
 }
 
-// requestLogAttrs returns the log attributes of a request: its pod, or its network.
 func requestLogAttrs(q any) []slog.Attr {
 	switch q := q.(type) {
 	case *cni.AddRequest:
 		return attachmentLogAttrs(q.Attachment)
 	case *cni.ConflictRequest:
 		return append(attachmentLogAttrs(q.Attachment),
-			joinLogValues("address", q.Conflicts, func(c cni.Conflict) string { return c.Address.String() }),
-			joinLogValues("usedBy", q.Conflicts, func(c cni.Conflict) string { return c.MAC }))
+			slog.String("address", join(q.Conflicts, ",", func(c cni.Conflict) string { return c.Address.String() })),
+			slog.String("usedBy", join(q.Conflicts, ",", func(c cni.Conflict) string { return c.MAC })))
 	case *cni.CoordinationRequest:
 		return attachmentLogAttrs(q.Attachment)
 	case *cni.DelRequest:
@@ -165,4 +213,15 @@ func (a *Agent) cniStatus() cni.Status {
 		s.Ready, s.Reason = false, err.Error()
 	}
 	return s
+}
+
+func (a *Agent) serveAddressHistory(w http.ResponseWriter, r *http.Request) {
+	addr, err := netip.ParseAddr(r.URL.Query().Get("address"))
+	if err != nil {
+		agent.WriteJSON(w, http.StatusBadRequest, &cni.Error{
+			Code: uint(cnitypes.ErrDecodingFailure), Message: "the request names no address: add ?address=10.6.168.101", Details: err.Error(),
+		})
+		return
+	}
+	agent.WriteJSON(w, http.StatusOK, a.assignments.HistoryOf(addr.Unmap().WithZone("")))
 }

@@ -7,12 +7,14 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -26,7 +28,7 @@ func (a *Agent) loops(listener net.Listener) (atOnce, whenReady []agent.Loop) {
 	atOnce = []agent.Loop{
 		func(ctx context.Context) error { return agent.Serve(ctx, listener, a.socketHandler()) },
 		func(ctx context.Context) error { return a.Serve(ctx, a.checkReadyToAssign) },
-		infallible(a.coordinators.informer.RunWithContext), // No ADD waits for this informer to sync.
+		infallible(a.coordinators.RunWithContext), // No ADD waits for this informer to sync.
 		a.network.Run,
 		a.heartbeat.run,
 		a.History.Run,
@@ -50,7 +52,7 @@ func (a *Agent) loops(listener net.Listener) (atOnce, whenReady []agent.Loop) {
 }
 
 // runWorkers starts all goroutines of the agent, and returns when they have ended.
-func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bool, runWhenReady func(context.Context) error) error {
+func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, runWhenReady func(context.Context) error) error {
 	if err := a.initLessee(disk, endpoints.NewQueue(ctx)); err != nil {
 		return err
 	}
@@ -78,7 +80,7 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bo
 	}
 	start(atOnce)
 	group.Go(func() error {
-		if !a.syncWithCluster(ctx, journalIsNew) {
+		if !a.syncWithCluster(ctx) {
 			return nil // The context has ended.
 		}
 		err := a.becomeReady(ctx)
@@ -96,22 +98,22 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bo
 func (a *Agent) requiredInformers() []cache.SharedIndexInformer {
 	return []cache.SharedIndexInformer{
 		a.pods.Informer, a.pools.informer, a.pools.reservedIPs,
-		a.ownNode.Informer, a.namespaces.informer, a.blocks.informer,
+		a.ownNode.Informer, a.namespaces, a.blocks.informer,
 	}
 }
 
 // syncWithCluster waits for the informers, replays the journal if etcd was restored, and loads the node's leases.
 // It returns false if ctx ends first. Meanwhile the agent serves the pods in the journal. If it exited after a
 // failure instead, the kubelet's back-off would delay its restart by minutes.
-func (a *Agent) syncWithCluster(ctx context.Context, journalIsNew bool) bool {
+func (a *Agent) syncWithCluster(ctx context.Context) bool {
 	for _, informer := range a.requiredInformers() {
 		if !watch.WaitForCacheSync(ctx, informer) {
 			return false
 		}
 	}
-	a.replay.run(ctx, journalIsNew)
+	a.replay.run(ctx, a.journalIsNew)
 	for {
-		err := a.loadLeases(ctx, journalIsNew)
+		err := a.loadLeases(ctx, a.journalIsNew)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err() == nil
 		}
@@ -132,10 +134,10 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 		if inUse, err = a.rebuildJournal(ctx, leases.Blocks); err != nil {
 			return err
 		}
-	}
-	if journalLost && len(leases.Blocks) > 0 {
-		a.Log.Warn("the journal was lost: addresses that may be in use are quarantined",
-			"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", lostJournalQuarantineDuration)
+		if len(leases.Blocks) > 0 {
+			a.Log.Warn("the journal was lost: addresses that may be in use are quarantined",
+				"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", lostJournalQuarantineDuration)
+		}
 	}
 	if err := a.lessee.Start(leases, journalLost, inUse, lostJournalQuarantineDuration); err != nil {
 		return err
@@ -146,7 +148,9 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 		}
 		if len(leases.Blocks) > 0 {
 			a.metrics.JournalsLost.Inc()
-			a.reportLostJournal(len(inUse))
+			a.Events.Eventf(kube.NodeReference(a.node.Name, a.node.UID), corev1.EventTypeWarning, "JournalLost",
+				"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
+				len(inUse), lostJournalQuarantineDuration)
 		}
 	}
 	a.heartbeat.leasesLoaded.Store(true)

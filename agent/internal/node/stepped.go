@@ -44,8 +44,8 @@ type Surroundings struct {
 
 // Step returns a new agent as a stepped one.
 func Step(a *Agent, s Surroundings) *Stepped {
-	a.pods.Informer, a.ownNode.Informer, a.namespaces.informer = s.Pods, s.Node, s.Namespaces
-	a.pools.informer, a.pools.reservedIPs, a.coordinators.informer = s.Pools, s.ReservedIPs, s.Coordinators
+	a.pods.Informer, a.ownNode.Informer, a.namespaces = s.Pods, s.Node, s.Namespaces
+	a.pools.informer, a.pools.reservedIPs, a.coordinators = s.Pools, s.ReservedIPs, s.Coordinators
 	a.findInSandboxes, a.nodeAddresses = s.FindInSandboxes, func() []netip.Prefix { return nil }
 	return &Stepped{Agent: a}
 }
@@ -55,7 +55,7 @@ func (s *Stepped) ReadNode(ctx context.Context) (*corev1.Node, error) { return s
 
 // Open gives the agent its journal. rebuilt is called when a new journal has all that a lost one had.
 func (s *Stepped) Open(node lease.Node, disk lease.Disk, isNew bool, rebuilt func() error, queue workqueue.TypedRateLimitingInterface[string]) error {
-	s.node, s.journalAtStart.isNew, s.markJournalRebuilt = node, isNew, rebuilt
+	s.node, s.journalIsNew, s.markJournalRebuilt = node, isNew, rebuilt
 	err := s.initLessee(disk, queue)
 	s.Node, s.Lessee, s.Endpoints, s.Recorder, s.Features = node, s.lessee, s.endpoints, s.assignments, s.features
 	return err
@@ -68,8 +68,8 @@ func (s *Stepped) WatchBlocks(blocks watch.Informer[*v1alpha1.IPBlock]) {
 
 // Start replays the journal if etcd was restored, loads the leases, and allows new assignments.
 func (s *Stepped) Start(ctx context.Context) error {
-	s.replay.run(ctx, s.journalAtStart.isNew)
-	if err := s.loadLeases(ctx, s.journalAtStart.isNew); err != nil {
+	s.replay.run(ctx, s.journalIsNew)
+	if err := s.loadLeases(ctx, s.journalIsNew); err != nil {
 		return err
 	}
 	return s.becomeReady(ctx)

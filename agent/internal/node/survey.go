@@ -23,10 +23,8 @@ import (
 )
 
 const (
-	// poolSurveyWaitTimeout is how long a CNI ADD waits for the controller to survey a new pool, that is, to
-	// find the pods that already use its addresses. Jitter makes the wait up to twice as long, and
-	// [poolSurveyPollInterval] is the polling interval. After the wait, this agent surveys the pool itself:
-	// there may be no controller, or its version may not support surveys.
+	// poolSurveyWaitTimeout ends a CNI ADD's wait for the controller's survey of a new pool, because there may be
+	// no controller, or its version may not support surveys. Jitter makes the wait up to twice as long.
 	poolSurveyWaitTimeout  = 4 * time.Second
 	poolSurveyPollInterval = 50 * time.Millisecond
 	// smallClusterPods is how many pods an agent lists beside a controller that leads. In a larger cluster the
@@ -52,7 +50,6 @@ func newPoolSurveyWaiter(d *daemon.Daemon, p *poolCache, rules identity.AddressK
 	}
 }
 
-// isAddressSurveyed reports whether a surveyed pool contains an address.
 func (s *poolSurveyWaiter) isAddressSurveyed(addr netip.Addr) bool {
 	return slices.ContainsFunc(holder.PoolsContaining(s.pools.List(), addr), s.surveyor.IsSurveyed)
 }
@@ -85,22 +82,16 @@ func (s *poolSurveyWaiter) awaitSurveys(ctx context.Context, x *addition, failur
 
 // hasAwaitedSurvey reports whether the ADD knows this version of the pool to be surveyed. The cache may not show it yet.
 func (x *addition) hasAwaitedSurvey(pool *v2beta1.SpiderIPPool) bool {
-	return slices.ContainsFunc(x.surveyed, func(p *v2beta1.SpiderIPPool) bool {
-		return p.Name == pool.Name && p.UID == pool.UID && p.Generation == pool.Generation
-	})
+	return slices.ContainsFunc(x.surveyed, func(p *v2beta1.SpiderIPPool) bool { return isSameSpec(p, pool) })
 }
 
-// waitUntilPoolSurveyed blocks until the pool is surveyed, that is, until the pods that already use its
-// addresses are known. If the controller does not survey the pool in time, this agent does, unless that is left to
-// the controller.
+// waitUntilPoolSurveyed blocks until the pool is surveyed. If the controller does not survey the pool in time, this
+// agent does, unless that is left to the controller.
 func (s *poolSurveyWaiter) waitUntilPoolSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
 	err := wait.PollUntilContextTimeout(ctx, poolSurveyPollInterval, wait.Jitter(poolSurveyWaitTimeout, 1), true, func(context.Context) (bool, error) {
 		now, ok := s.pools.Get(pool.Name)
-		if s.surveyor.IsSurveyed(pool) {
-			return true, nil
-		}
-		return ok && now.UID == pool.UID && now.Generation == pool.Generation && s.surveyor.IsSurveyed(now), nil
+		return s.surveyor.IsSurveyed(pool) || ok && isSameSpec(now, pool) && s.surveyor.IsSurveyed(now), nil
 	})
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()

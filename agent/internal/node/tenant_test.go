@@ -29,7 +29,7 @@ func newTenant(t *testing.T, name string) *tenant {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { _, err := x.a.namespaces.get(name); return err == nil }, "the agent sees the namespace")
+	eventually(t, func() bool { _, ok := x.a.namespaces.Get(name); return ok }, "the agent sees the namespace")
 	return x
 }
 
