@@ -63,7 +63,6 @@ func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace,
 	return found, nil
 }
 
-// listLauncherPods returns the launcher pods of a virtual machine that match a field selector.
 func (m virtualMachineFinder) listLauncherPods(ctx context.Context, namespace, name, fieldSelector string) (pods []lease.Reference, err error) {
 	list := func(ctx context.Context, o metav1.ListOptions) (*metav1.PartialObjectMetadataList, error) {
 		page := &metav1.PartialObjectMetadataList{}
@@ -91,13 +90,12 @@ func (m virtualMachineFinder) isKubeVirtObjectAlive(ctx context.Context, kind, n
 	var object metav1.PartialObjectMetadata
 	request := m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1").Namespace(namespace).Resource(kind).Name(name)
 	err := readMetadata(ctx, request, "", name, &object)
-	if err == nil {
+	switch {
+	case err == nil:
 		return object.DeletionTimestamp == nil, nil
-	}
-	if errors.Is(err, lease.ErrNotFound) {
+	case errors.Is(err, lease.ErrNotFound):
 		return false, nil
-	}
-	if !apierrors.IsNotFound(err) {
+	case !apierrors.IsNotFound(err):
 		return true, err
 	}
 	// The API server does not serve the kind. That proves the object's absence only if the CRD is missing
@@ -126,9 +124,6 @@ func readMetadata(ctx context.Context, request *rest.Request, kindSuffix, name s
 	if err != nil {
 		return err
 	}
-	raw, err := result.Raw()
-	if err != nil {
-		return err
-	}
+	raw, _ := result.Raw() // Its error is the one above.
 	return json.Unmarshal(raw, into)
 }

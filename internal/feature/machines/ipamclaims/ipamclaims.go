@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -73,7 +72,11 @@ func (h *Pinner) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		Begin: h.addEventHandlers,
 		Work: h.queue.Workers(1, t.Log, func(ctx context.Context, prefix netip.Prefix) (bool, error) {
 			again, err := h.Reconcile(ctx, prefix)
-			return again, errors.Join(err, h.deleteObsoleteInCachedBlock(ctx, prefix, t.Log))
+			deleted, failed := h.deleteObsoleteIPAMClaims(ctx, prefix)
+			for _, name := range deleted {
+				t.Log.Info("deleted an IPAMClaim whose virtual machine has left its network", "block", lease.Name(prefix), "ipamclaim", name)
+			}
+			return again, errors.Join(err, failed)
 		}),
 	}
 }
@@ -95,10 +98,7 @@ func (h *Pinner) addEventHandlers() error {
 	}
 	onBlock := func(b *ipblock.Object) {
 		held := slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return p.Holder().Kind == lease.HolderIPAMClaim })
-		if b.Err != nil {
-			return
-		}
-		if held || len(h.IPAMClaims.By(indexByBlockName, b.Name)) > 0 {
+		if b.Err == nil && (held || len(h.IPAMClaims.By(indexByBlockName, b.Name)) > 0) {
 			h.queue.AddAfter(b.Block.Prefix(), blockReconcileDelay)
 		}
 	}
@@ -135,8 +135,8 @@ func (h *Pinner) FindByAddress(ctx context.Context, namespace string, addr netip
 	return holder, ok, nil
 }
 
-// Reconcile updates the pins of IPAMClaims in a block. It makes no request if the cached block already
-// matches the cached IPAMClaims.
+// Reconcile pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are gone. It makes
+// no request if the cached block already matches the cached IPAMClaims.
 func (h *Pinner) Reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
@@ -149,27 +149,8 @@ func (h *Pinner) Reconcile(ctx context.Context, prefix netip.Prefix) (again bool
 	if h.events.Set(prefix.String(), d.refusals...); len(d.missing)+len(d.gone)+len(d.forbidden) == 0 {
 		return false, nil
 	}
-	return false, h.SyncBlockPins(ctx, prefix)
-}
-
-// deleteObsoleteInCachedBlock calls [Pinner.DeleteObsoleteIPAMClaims] for a block, and logs each deletion.
-func (h *Pinner) deleteObsoleteInCachedBlock(ctx context.Context, prefix netip.Prefix, log *slog.Logger) error {
-	b, ok := h.blocks.Get(lease.Name(prefix))
-	if !ok || !h.machinesKeepAddresses {
-		return nil
-	}
-	deleted, err := h.DeleteObsoleteIPAMClaims(ctx, &b.Block)
-	for _, name := range deleted {
-		log.Info("deleted an IPAMClaim whose virtual machine has left its network", "block", b.Name, "ipamclaim", name)
-	}
-	return err
-}
-
-// SyncBlockPins pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
-// gone.
-func (h *Pinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
-	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
+	err = cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		d, err := h.diffPins(ctx, prefix, b)
 		unread = err
 		for _, p := range d.forbidden {
@@ -187,7 +168,7 @@ func (h *Pinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix) error {
 		}
 		return changed
 	})
-	return errors.Join(err, unread)
+	return false, errors.Join(err, unread)
 }
 
 // pinDiff lists how the pins of a block differ from the cached IPAMClaims. missing lists the pins to add.

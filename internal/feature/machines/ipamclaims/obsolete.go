@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -19,14 +20,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// DeleteObsoleteIPAMClaims deletes the generated IPAMClaims ([ipamclaim.IPAMClaim.OwningMachine]) whose virtual
+// deleteObsoleteIPAMClaims deletes the generated IPAMClaims ([ipamclaim.IPAMClaim.OwningMachine]) whose virtual
 // machine has lost their network, or has moved the interface to another network. It returns namespace/name of
 // each. Such an IPAMClaim would keep its addresses until the machine is deleted.
 //
-// Only IPAMClaims with a pin of their own in the block b are checked. While a pod of the machine may use an
+// Only IPAMClaims with a pin of their own in the cached block are checked. While a pod of the machine may use an
 // address, the address is pinned to the machine instead.
-func (h *Pinner) DeleteObsoleteIPAMClaims(ctx context.Context, b *lease.Block) (deleted []string, err error) {
-	for _, p := range b.Pins {
+func (h *Pinner) deleteObsoleteIPAMClaims(ctx context.Context, prefix netip.Prefix) (deleted []string, err error) {
+	b, ok := h.blocks.Get(lease.Name(prefix))
+	if !ok || !h.machinesKeepAddresses {
+		return nil, nil
+	}
+	for _, p := range b.Block.Pins {
 		ipamClaim, ok := h.IPAMClaims.Get(p.Holder().Key())
 		if p.Holder().Kind != lease.HolderIPAMClaim || !ok || !slices.Contains(ipamClaim.Status.Addresses(), p.Addr) {
 			continue

@@ -78,25 +78,21 @@ func ParseMachine(text []byte) (Machine, error) {
 	if err := bounded.Object(text, bounded.ObjectValues, &stored); err != nil {
 		return Machine{}, err
 	}
-	return Machine{UID: stored.Metadata.UID, Networks: stored.Spec.listNetworks()}, nil
-}
-
-func (s *machineSpec) listNetworks() (networks []Network) {
-	if s.Template != nil {
-		s = &s.Template.Spec
+	spec := &stored.Spec
+	if spec.Template != nil {
+		spec = &spec.Template.Spec
 	}
 	bridged := map[string]bool{}
-	for _, i := range s.Domain.Devices.Interfaces {
+	for _, i := range spec.Domain.Devices.Interfaces {
 		bridged[i.Name] = bridged[i.Name] || i.Bridge != nil
 	}
-	networks = slices.Grow(networks, len(s.Networks))
-	for _, n := range s.Networks {
-		network := Network{Name: n.Name, Primary: n.Multus == nil || n.Multus.Default}
+	networks := slices.Grow([]Network(nil), len(spec.Networks))
+	for _, n := range spec.Networks {
+		network := Network{Name: n.Name, Primary: true, Bridged: bridged[n.Name]}
 		if n.Multus != nil {
-			network.Attachment = n.Multus.NetworkName
+			network.Attachment, network.Primary = n.Multus.NetworkName, n.Multus.Default
 		}
-		network.Bridged = bridged[n.Name]
 		networks = append(networks, network)
 	}
-	return networks
+	return Machine{UID: stored.Metadata.UID, Networks: networks}, nil
 }

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -39,50 +38,36 @@ const (
 	concurrentIPAMClaimReads = 8
 )
 
-// ipamClaimTracker reads the IPAMClaims of this node's pods, and keeps their status up to date in the background.
-// It remembers the outcome of the last CNI ADD for each pod interface that refers to an IPAMClaim, until the pod is
-// deleted. The addresses in a status come from the journal at the time of the write.
-//
-// mu guards states, and is not held during a request.
-type ipamClaimTracker struct {
-	*agent.Parts
-
-	wake chan struct{}
-	// reads has an element for each read of IPAMClaims that is under way.
-	reads  chan struct{}
-	mu     sync.Mutex
-	states map[lease.Owner]trackedIPAMClaim
-}
-
+// trackedIPAMClaim is the outcome of the last CNI ADD of an interface with an IPAMClaim. The addresses in a status come
+// from the journal at the time of the write.
 type trackedIPAMClaim struct {
 	// addErr is the error of the last ADD, and nextWrite is when the status is to be written next.
 	addErr    error
 	nextWrite time.Time
 }
 
-// withTrackedIPAMClaim calls f with the tracker's record for a pod interface, while holding the lock. f may
-// change the record.
-func (c *ipamClaimTracker) withTrackedIPAMClaim(pod *selection.Pod, ifname string, f func(*trackedIPAMClaim)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// withTrackedIPAMClaim lets change read and edit the record for a pod's interface, under the lock.
+func (f *Feature) withTrackedIPAMClaim(pod *selection.Pod, ifname string, change func(*trackedIPAMClaim)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	state := c.states[owner]
-	f(&state)
-	c.states[owner] = state
+	state := f.states[owner]
+	change(&state)
+	f.states[owner] = state
 }
 
 // recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim.
-func (c *ipamClaimTracker) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
+func (f *Feature) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
 	if len(pod.IPAMClaims) > 0 {
-		c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
-		clock.Wake(c.wake)
+		f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
+		clock.Wake(f.wake)
 	}
 }
 
-func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	maps.DeleteFunc(c.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
+func (f *Feature) forgetPod(pod *corev1.Pod) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
 }
 
 // ofInterface returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
@@ -91,51 +76,44 @@ func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
 //
 // Each call reads the IPAMClaim. Agents do not watch IPAMClaims, because their number grows with the cluster,
 // so nothing would show that a copy is outdated. A status is always written after its object is created.
-func (c *ipamClaimTracker) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
+func (f *Feature) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
 	name, ok := pod.IPAMClaims[q.Interface]
 	if !ok {
 		return none, nil
 	}
-	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, q.Interface, name)
+	ipamClaim, err := f.fetchIPAMClaim(ctx, pod, q.Interface, name)
 	if ipamClaim == nil {
 		return none, err
 	}
 	// Before the ADD, only the name of the NetworkAttachmentDefinition is known, so a mismatch is no error yet.
 	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])
-	usable, err := forecast.CheckIPAMClaim(ipamClaim, pod, q.Interface, network, c.Config.Identities().Machines)
+	usable, err := forecast.CheckIPAMClaim(ipamClaim, pod, q.Interface, network, f.Config.Identities().Machines)
 	switch {
 	case err == nil:
 		return usable, nil
 	case q.Network == "":
 		return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
 	}
-	c.recordAddResult(pod, q.Interface, nil) // Only an ADD in the IPAMClaim's own network may change its status.
+	f.recordAddResult(pod, q.Interface, nil) // Only an ADD in the IPAMClaim's own network may change its status.
 	return none, agent.InvalidConfigError(err)
 }
 
-// findGeneratedIPAMClaimName returns the name of the IPAMClaim that the ipam-extensions generate for an interface
-// of the pod's virtual machine. The result is empty if the machine's networks do not show the interface.
-func (c *ipamClaimTracker) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.Pod, ifname string) (string, error) {
-	networks, err := fetchMachineNetworks(ctx, c.Kube, pod)
-	for i, n := range slices.DeleteFunc(networks, func(n kubevirt.Network) bool { return n.Primary }) {
-		if ifname == selection.KubeVirtInterfaceName(n.Name) || ifname == selection.OrdinalInterfaceName(i+1) {
-			return ipamclaim.GeneratedName(pod.Machine, n.Name), nil
-		}
-	}
-	return "", err
-}
-
 // fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
-// after the interface. Interfaces of a virtual machine that share one reference each get their generated
-// IPAMClaim. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with manifests of
-// earlier releases.
-func (c *ipamClaimTracker) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
+// after the interface. Interfaces of a virtual machine that share one reference each get the IPAMClaim that
+// the ipam-extensions generate. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with
+// manifests of earlier releases.
+func (f *Feature) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
 	if pod.Machine != "" && pod.SharesIPAMClaimReference(ifname) && !pod.IsIPAMClaimNamedAfterInterface(name, ifname) {
-		generated, err := c.findGeneratedIPAMClaimName(ctx, pod, ifname)
+		networks, err := f.fetchMachineNetworks(ctx, pod)
 		if err != nil {
 			return nil, fmt.Errorf("find the IPAMClaim of interface %s: %w", ifname, err)
 		}
-		name = cmp.Or(generated, name)
+		for i, n := range slices.DeleteFunc(networks, func(n kubevirt.Network) bool { return n.Primary }) {
+			if ifname == selection.KubeVirtInterfaceName(n.Name) || ifname == selection.OrdinalInterfaceName(i+1) {
+				name = cmp.Or(ipamclaim.GeneratedName(pod.Machine, n.Name), name)
+				break
+			}
+		}
 	}
 	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, agent.ErrRetrySoon)
 	options := metav1.SingleObject(metav1.ObjectMeta{Name: name})
@@ -144,39 +122,38 @@ func (c *ipamClaimTracker) fetchIPAMClaim(ctx context.Context, pod *selection.Po
 		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, agent.ErrRetrySoon)
 	}
 	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
-	found, err := c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
+	found, err := f.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
 	if apierrors.IsForbidden(err) {
 		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
 		// API server is past that stage.
-		if _, err := c.OwnNode.Fetch(ctx); err != nil {
+		if _, err := f.OwnNode.Fetch(ctx); err != nil {
 			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 		}
-		if found, err = c.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
+		if found, err = f.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
 			return nil, nil
 		}
 	}
-	if apierrors.IsNotFound(err) {
+	switch {
+	case apierrors.IsNotFound(err):
 		return nil, fmt.Errorf("interface %s names an IPAMClaim, and the cluster lacks that kind (%w): install the CustomResourceDefinition %s "+
 			"of k8snetworkplumbingwg/ipamclaims, or remove allowPersistentIPs from the network", ifname, err, ipamclaim.CRDName)
-	}
-	if err != nil {
+	case err != nil:
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
-	}
-	if found == nil {
+	case found == nil:
 		return nil, missing
 	}
 	return found, nil
 }
 
 // findIPAMClaim returns the first selected IPAMClaim whose name is wanted, or nil.
-func (c *ipamClaimTracker) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
+func (f *Feature) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
 	select {
-	case c.reads <- struct{}{}:
-		defer func() { <-c.reads }()
+	case f.reads <- struct{}{}:
+		defer func() { <-f.reads }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	_, err = bounded.List(ctx, c.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
+	_, err = bounded.List(ctx, f.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
 		if isWanted(listed.Name) {
 			found = listed
 		}
@@ -185,27 +162,18 @@ func (c *ipamClaimTracker) findIPAMClaim(ctx context.Context, namespace string, 
 	return found, err
 }
 
-// run keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.
-func (c *ipamClaimTracker) run(ctx context.Context) error {
-	for pause := time.Duration(0); clock.Sleep(ctx, pause, c.wake); {
-		pause = c.WriteDueStatuses(ctx)
-	}
-	return nil
-}
-
-// WriteDueStatuses writes the status of each IPAMClaim whose write is due, and returns the pause
-// until the next call.
-func (c *ipamClaimTracker) WriteDueStatuses(ctx context.Context) time.Duration {
+// WriteDueStatuses writes the status of each IPAMClaim whose write is due, and returns the pause until the next call.
+func (f *Feature) WriteDueStatuses(ctx context.Context) time.Duration {
 	pause := ipamClaimResyncPeriod
-	for _, cached := range c.Pods.Informer.All() {
+	for _, cached := range f.Pods.Informer.All() {
 		if !identity.RefersToIPAMClaim(cached) {
 			continue
 		}
-		pod := selection.DecodePod(cached, c.Config.Identities())
+		pod := selection.DecodePod(cached, f.Config.Identities())
 		for ifname, name := range pod.IPAMClaims {
-			if err := c.writeStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
-				c.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
-				c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
+			if err := f.writeStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
+				f.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
+				f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
 				pause = ipamClaimRetryPause
 			}
 		}
@@ -215,26 +183,26 @@ func (c *ipamClaimTracker) WriteDueStatuses(ctx context.Context) time.Duration {
 
 // writeStatusIfDue writes the status of one IPAMClaim if a write is due. During a live migration,
 // only the node that has the lease writes it.
-func (c *ipamClaimTracker) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
+func (f *Feature) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
 	var due bool
 	var addErr error
-	c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
-		if due, addErr = !c.Now().Before(s.nextWrite), s.addErr; due {
-			s.nextWrite = c.Now().Add(ipamClaimResyncPeriod)
+	f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
+		if due, addErr = !f.Now().Before(s.nextWrite), s.addErr; due {
+			s.nextWrite = f.Now().Add(ipamClaimResyncPeriod)
 		}
 	})
 	if !due || !cluster.WouldRecreateSandbox(pod.Object) {
 		return nil
 	}
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	assigned, err := agent.AssignedConfigs(c.Lessee, func(e *lease.Entry) bool {
+	assigned, err := agent.AssignedConfigs(f.Lessee, func(e *lease.Entry) bool {
 		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil
 	if err != nil || nothingToReport {
 		return err
 	}
-	ipamClaim, err := c.fetchIPAMClaim(ctx, pod, ifname, name)
+	ipamClaim, err := f.fetchIPAMClaim(ctx, pod, ifname, name)
 	if errors.Is(err, agent.ErrRetrySoon) || apierrors.IsNotFound(err) {
 		return nil
 	}
@@ -244,7 +212,7 @@ func (c *ipamClaimTracker) writeStatusIfDue(ctx context.Context, pod *selection.
 	was := ipamClaim.Status
 	ipamClaim.Status = ipamClaimStatusAfterAdd(ipamClaim, pod.Object.Name, assigned, addErr)
 	if !reflect.DeepEqual(was, ipamClaim.Status) {
-		_, err = c.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
+		_, err = f.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
 	}
 	return err
 }

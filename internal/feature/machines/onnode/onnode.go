@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -16,7 +18,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -25,14 +26,22 @@ import (
 // Feature serves the pods of virtual machines, and other pods with IPAMClaims.
 type Feature struct {
 	agent.NoFeature
-	*ipamClaimTracker
+	*agent.Parts
+
+	// wake requests a call of [Feature.WriteDueStatuses].
+	wake chan struct{}
+	// reads has an element for each read of IPAMClaims that is under way.
+	reads chan struct{}
+	// mu guards states, and is not held during a request. A record stays until its pod is deleted.
+	mu     sync.Mutex
+	states map[lease.Owner]trackedIPAMClaim
 }
 
 // New returns the feature.
 func New(parts *agent.Parts) *Feature {
-	return &Feature{ipamClaimTracker: &ipamClaimTracker{
+	return &Feature{
 		Parts: parts, wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{},
-	}}
+	}
 }
 
 // Watch implements [agent.Feature].
@@ -48,7 +57,12 @@ func (f *Feature) Watch() error {
 func (f *Feature) Loops() []agent.Loop {
 	return []agent.Loop{
 		agent.Every(failedMigrationCheckPeriod, f.Log, "take addresses back after a failed migration", f.ReclaimAfterFailedMigration),
-		f.run,
+		func(ctx context.Context) error {
+			for pause := time.Duration(0); clock.Sleep(ctx, pause, f.wake); {
+				pause = f.WriteDueStatuses(ctx)
+			}
+			return nil
+		},
 	}
 }
 
@@ -93,8 +107,8 @@ func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.P
 
 // fetchMachineNetworks returns the networks of the pod's VirtualMachineInstance. It returns none if the instance
 // is gone, or if the agent lacks the RBAC permission, as with manifests of earlier releases.
-func fetchMachineNetworks(ctx context.Context, clients *kube.Clients, pod *selection.Pod) ([]kubevirt.Network, error) {
-	machine, err := kubevirt.FetchMachine(ctx, clients.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
+func (f *Feature) fetchMachineNetworks(ctx context.Context, pod *selection.Pod) ([]kubevirt.Network, error) {
+	machine, err := kubevirt.FetchMachine(ctx, f.Kube.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return nil, nil
 	}
@@ -109,7 +123,7 @@ func (f *Feature) isInterfacePassedToMachine(ctx context.Context, pod *selection
 	if pod.Machine == "" || q.Interface != cluster.FirstInterface || q.Link == "" || identity.UsesMasquerade(pod.Object) {
 		return byAnnotations, nil
 	}
-	networks, err := fetchMachineNetworks(ctx, f.Kube, pod)
+	networks, err := f.fetchMachineNetworks(ctx, pod)
 	if len(networks) == 0 {
 		return byAnnotations, err
 	}
