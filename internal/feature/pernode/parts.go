@@ -101,7 +101,7 @@ func (p Pool) SharedNumbers(nodes []*corev1.Node) map[int][]string {
 	return names
 }
 
-// MaxListed limits how many nodes, pools or numbers a message about parts lists.
+// MaxListed limits how many nodes, pools, pods or numbers a message about parts lists.
 const MaxListed = 5
 
 // DescribeSharedNumbers returns the message about a result of [Pool.SharedNumbers].

@@ -96,7 +96,13 @@ func (r *reconciler) addEventHandlers() error {
 // while a change waits for pods, which the controller does not watch.
 func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (again bool, err error) {
 	r.lastRun.Store(new(time.Now()))
-	pools := r.listPerNodePools()
+	var pools []pernode.Pool
+	for _, stored := range r.Pools.All() {
+		if pool, ok := pernode.Parse(stored); ok {
+			pools = append(pools, pool)
+		}
+	}
+	slices.SortFunc(pools, func(x, y pernode.Pool) int { return strings.Compare(x.Name, y.Name) })
 	if len(pools) == 0 {
 		clear(r.lastSeenNumbers)
 		r.lastingEvents.Set(partsTopic)
@@ -130,18 +136,6 @@ func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (aga
 	return false, nil
 }
 
-// listPerNodePools returns the valid pools with spec.perNode, sorted by name.
-func (r *reconciler) listPerNodePools() (pools []pernode.Pool) {
-	for _, stored := range r.Pools.All() {
-		if pool, ok := pernode.Parse(stored); ok {
-			pools = append(pools, pool)
-		}
-	}
-	slices.SortFunc(pools, func(x, y pernode.Pool) int { return strings.Compare(x.Name, y.Name) })
-	return pools
-}
-
-// planNumbers decides which numbers the nodes get.
 func (r *reconciler) planNumbers(ctx context.Context, pools []pernode.Pool, nodes []*corev1.Node) (*numberPlan, error) {
 	plan := newNumberPlan(pools, nodes, r.lastSeenNumbers)
 	r.rememberNumbers(plan.numbers)

@@ -43,7 +43,6 @@ func missingPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 	return events
 }
 
-// adviseOnMissingPart says how a node without a part gets a part.
 func adviseOnMissingPart(plan *numberPlan, node *corev1.Node) string {
 	const otherWays = "widen the pool's subnet, or select fewer nodes in the pool"
 	if lower, ok := plan.postponed[node.Name]; ok {

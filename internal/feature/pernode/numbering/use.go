@@ -63,7 +63,6 @@ func showsPartOfNode(holder lease.HolderKind) bool {
 	return slices.Contains([]lease.HolderKind{lease.HolderPodName, lease.HolderPod, lease.HolderSeveralPods}, holder)
 }
 
-// collectLeasedAddresses adds the leased addresses of a pool to byNode.
 func (r *reconciler) collectLeasedAddresses(pool pernode.Pool, byNode map[string][]addressOnNode) {
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {

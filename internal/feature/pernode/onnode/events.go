@@ -16,9 +16,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxPodsInRenumberedEvent limits how many pods the event of a renumbered Node lists.
-const maxPodsInRenumberedEvent = 5
-
 // warnIfRenumberedUnderPods records events on the Node and on its pods if these pods have addresses of a part
 // that the node's number no longer selects. The agent does this because only its journal lists the addresses
 // of all pods. Each object gets one event, however many pools are affected.
@@ -27,12 +24,20 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 	var firstPart string
 	current := node.Labels[v2beta1.LabelNodeNumber]
 	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Assigned && !e.BelongsToVirtualMachine() }) {
-		former, poolName, ok := f.findFormerPart(node, &e)
-		name := e.Namespace + "/" + e.Pod
-		if !ok || slices.Contains(pods, name) || !f.Pods.HasLivePod(&e) {
+		stored, ok := f.Pools.Get(agent.PoolOfEntry(&e))
+		if !ok {
 			continue
 		}
-		part := fmt.Sprintf("part %d of pool %s", former, poolName)
+		pool, ok := pernode.Parse(stored)
+		if !ok {
+			continue
+		}
+		former, isOfOtherPart := pool.FormerNumber(node, e.Addr)
+		name := e.Namespace + "/" + e.Pod
+		if !isOfOtherPart || slices.Contains(pods, name) || !f.Pods.HasLivePod(&e) {
+			continue
+		}
+		part := fmt.Sprintf("part %d of pool %s", former, pool.Name)
 		if pods = append(pods, name); firstPart == "" {
 			firstPart = part
 		}
@@ -42,24 +47,8 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 	if len(pods) > 0 {
 		f.Events.Eventf(kube.NodeReference(f.Node.Name, f.Node.UID), corev1.EventTypeWarning, "NodeRenumbered",
 			"the node has number %s, and its pods have addresses of %s: %s. Set the former number in the label %s again, or delete these pods",
-			current, firstPart, holder.JoinFirstNames(pods, maxPodsInRenumberedEvent), v2beta1.LabelNodeNumber)
+			current, firstPart, holder.JoinFirstNames(pods, pernode.MaxListed), v2beta1.LabelNodeNumber)
 	}
-}
-
-// findFormerPart returns the part and the pool of an entry's address. ok is true only if the node's number
-// selects another part of that pool.
-func (f *Feature) findFormerPart(node *corev1.Node, e *lease.Entry) (number int, poolName string, ok bool) {
-	poolName = agent.PoolOfEntry(e)
-	stored, ok := f.Pools.Get(poolName)
-	if !ok {
-		return 0, "", false
-	}
-	pool, ok := pernode.Parse(stored)
-	if !ok {
-		return 0, "", false
-	}
-	number, ok = pool.FormerNumber(node, e.Addr)
-	return number, poolName, ok
 }
 
 // warnAboutEvictedAddress records the event AddressReplaced for an address that is freed before the next pod

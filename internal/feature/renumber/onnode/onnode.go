@@ -66,12 +66,27 @@ type replacement struct {
 	failure string
 }
 
-// Gather finds the requests for the pod. It makes no request that the lessee would not make anyway.
+// Gather finds the requests for the pod's name or virtual machine, except for addresses that an ADD has returned to this
+// interface of this very pod. It makes no request that the lessee would not make anyway.
 func (x *replacement) Gather(ctx context.Context) error {
-	if x.pending = x.feature.pendingRequests(&x.Bare); len(x.pending) == 0 {
+	f, r := x.feature, &x.Bare
+	if x.pending = nil; !r.Sticky {
 		return nil
 	}
-	e, err := x.feature.Lessee.ReadEndpoint(ctx, x.Bare)
+	for _, pool := range f.Pools.By(holderIndex, r.Namespace+"/"+r.Pod) {
+		for _, request := range renumber.RequestsIn(pool) {
+			isForPod := request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind
+			wasUsed := func(e *lease.Entry) bool { return e.Owner == r.Owner && e.Addr == request.Address && !e.Prepared() }
+			if isForPod && len(f.Lessee.Where(wasUsed)) == 0 {
+				x.pending = append(x.pending, request)
+			}
+		}
+	}
+	if len(x.pending) == 0 {
+		return nil
+	}
+	slices.SortFunc(x.pending, func(a, b renumber.Request) int { return a.Address.Compare(b.Address) })
+	e, err := f.Lessee.ReadEndpoint(ctx, x.Bare)
 	x.listed = e.Addresses
 	return err
 }
@@ -88,27 +103,21 @@ func (x *replacement) Drop(failure error) bool {
 // Report records an event on the pod with the outcome of each request.
 func (x *replacement) Report(entries []lease.Entry, err error) {
 	for _, request := range x.due {
-		if _, offered := x.Kept[request.Address]; offered && err == nil {
-			x.feature.recordRenumberEvent(x.Pod.Object, &request, entries, x.obstacleTo(&request))
+		if _, offered := x.Kept[request.Address]; !offered || err != nil {
+			continue
+		}
+		pod := x.Pod.Object
+		about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)
+		e := entries[max(0, slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
+		if e.Addr == request.Address {
+			x.feature.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
+				"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
+				e.Owner.Interface, e.Addr, x.obstacleTo(&request), selection.RenumberCommand(pod.Namespace, e.Addr))
+		} else {
+			x.feature.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
+				e.Owner.Interface, e.Addr, agent.PoolOfEntry(&e), request.Address)
 		}
 	}
-}
-
-// pendingRequests returns the requests for the pod name or virtual machine of a lease request, except for
-// addresses that this interface of this very pod has used.
-func (f *Feature) pendingRequests(r *lease.Request) (requests []renumber.Request) {
-	if !r.Sticky {
-		return nil
-	}
-	for _, pool := range f.Pools.By(holderIndex, r.Namespace+"/"+r.Pod) {
-		for _, request := range renumber.RequestsIn(pool) {
-			if request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind && !f.hasInterfaceUsedAddress(r.Owner, request.Address) {
-				requests = append(requests, request)
-			}
-		}
-	}
-	slices.SortFunc(requests, func(x, y renumber.Request) int { return x.Address.Compare(y.Address) })
-	return requests
 }
 
 // Narrow decides which addresses the interface replaces, and from which pools. An address that is to be
@@ -176,14 +185,6 @@ func isNewStart(pod *selection.Pod, request *renumber.Request) bool {
 	return pod.UID != request.RunningPodUID && !cluster.HadSandbox(pod.Object) && !pod.IsMigrationTarget
 }
 
-// hasInterfaceUsedAddress reports whether the journal shows that a CNI ADD has returned the address to this
-// interface of this very pod.
-func (f *Feature) hasInterfaceUsedAddress(owner lease.Owner, addr netip.Addr) bool {
-	return slices.ContainsFunc(f.Lessee.OfPod(owner.PodUID), func(e lease.Entry) bool {
-		return e.Owner == owner && e.Addr == addr && !e.Prepared()
-	})
-}
-
 // isRequestForInterface reports whether the address of a request would go to the interface of a CNI ADD. An
 // address follows its network if the pod's interfaces have changed since the request.
 func (x *replacement) isRequestForInterface(request *renumber.Request) bool {
@@ -207,19 +208,4 @@ func meansNoAddressAvailable(err error) bool {
 	_, exhausted := errors.AsType[*lease.ExhaustedError](err)
 	awaited := errors.Is(err, selection.ErrPoolAwaited)
 	return unusable || exhausted || awaited || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
-}
-
-// recordRenumberEvent records an event on the pod with the outcome of a request. entries are the interface's addresses,
-// and obstacle says why the old address could not be replaced.
-func (f *Feature) recordRenumberEvent(pod *corev1.Pod, request *renumber.Request, entries []lease.Entry, obstacle string) {
-	about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)
-	e := entries[max(0, slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
-	if e.Addr == request.Address {
-		f.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
-			"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
-			e.Owner.Interface, e.Addr, obstacle, selection.RenumberCommand(pod.Namespace, e.Addr))
-		return
-	}
-	f.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
-		e.Owner.Interface, e.Addr, agent.PoolOfEntry(&e), request.Address)
 }
