@@ -19,10 +19,8 @@ type (
 	Options    = manager.Options
 )
 
-// Deprecated: these constants are internal to Holdfast.
-const (
-	StartupTaint = manager.StartupTaint
-)
+// Deprecated: StartupTaint is internal to Holdfast.
+const StartupTaint = manager.StartupTaint
 
 // Deprecated: New is internal to Holdfast.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller { return manager.New(d, o, c) }

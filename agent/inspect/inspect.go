@@ -62,7 +62,14 @@ func Journal(ctx context.Context, socket string, asJSON bool, now time.Time, out
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return fmt.Errorf("decode the agent's answer: %w", err)
 	}
-	return writeJournalTable(entries, now, out)
+	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(w, "ADDRESS\tSTATE\tPOD\tINTERFACE\tSTICKY\tAGE\tCONTAINER\tNOTE")
+	for _, e := range entries {
+		container := e.Container[:min(len(e.Container), 13)] // Other tools show an ID with this length.
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%t\t%s\t%s\t%s\n", e.Addr, e.State, formatPod(&e),
+			cmp.Or(e.Owner.Interface, "-"), e.Sticky, formatAge(&e, now), cmp.Or(container, "-"), formatNoteColumn(&e, now))
+	}
+	return w.Flush()
 }
 
 func getFromAgent(ctx context.Context, socket, path string) (text []byte, err error) {
@@ -87,16 +94,6 @@ func getFromAgent(ctx context.Context, socket, path string) (text []byte, err er
 	return io.ReadAll(response.Body)
 }
 
-func writeJournalTable(entries []Entry, now time.Time, out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(w, "ADDRESS\tSTATE\tPOD\tINTERFACE\tSTICKY\tAGE\tCONTAINER\tNOTE")
-	for _, e := range entries {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%t\t%s\t%s\t%s\n", e.Addr, e.State, formatPod(&e),
-			cmp.Or(e.Owner.Interface, "-"), e.Sticky, formatAge(&e, now), cmp.Or(shortContainerID(e.Container), "-"), formatNoteColumn(&e, now))
-	}
-	return w.Flush()
-}
-
 // formatPod returns the pod that has or had the address, "-" if it is not known.
 func formatPod(e *Entry) string {
 	lacksBearer := e.BelongsToVirtualMachine() && e.Bearer == ""
@@ -118,8 +115,7 @@ func formatAge(e *Entry, now time.Time) string {
 	return "-" // The clock jumped backwards, or the agent that wrote the entry recorded no time.
 }
 
-// formatNoteColumn returns the text of the table's NOTE column: facts about a journal entry that the other columns
-// do not show.
+// formatNoteColumn returns facts about a journal entry that the other columns do not show.
 func formatNoteColumn(e *Entry, now time.Time) string {
 	switch {
 	case e.InConflict():
@@ -146,6 +142,3 @@ func formatRemainingCoolDown(e *Entry, now time.Time, separator string) string {
 	}
 	return separator + "free in " + max(0, e.FreeAt.Sub(now)).Round(time.Second).String()
 }
-
-// shortContainerID truncates a container ID to the length that other tools show.
-func shortContainerID(id string) string { return id[:min(len(id), 13)] }

@@ -38,10 +38,8 @@ type (
 	ValidatingWebhooks = kube.ValidatingWebhooks
 )
 
-// Deprecated: these constants are internal to Holdfast.
-const (
-	PageSize = kube.ListPageSize
-)
+// Deprecated: PageSize is internal to Holdfast.
+const PageSize = kube.ListPageSize
 
 // Deprecated: Each is internal to Holdfast.
 func Each[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, do func(T)) error {

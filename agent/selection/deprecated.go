@@ -37,10 +37,8 @@ const (
 	RoutesAnnotation        = selection.RoutesAnnotation
 )
 
-// Deprecated: these errors are internal to Holdfast.
-var (
-	ErrNoRule = selection.ErrNoPoolNamed
-)
+// Deprecated: ErrNoRule is internal to Holdfast.
+var ErrNoRule = selection.ErrNoPoolNamed
 
 // Deprecated: Asks is internal to Holdfast.
 func Asks(pod *corev1.Pod) string { return selection.NetworkOrPoolAnnotationKey(pod) }

@@ -10,10 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
 
-// Deprecated: these types are internal to Holdfast.
-type (
-	Options = takeover.Options
-)
+// Deprecated: Options is internal to Holdfast.
+type Options = takeover.Options
 
 // Deprecated: these constants are internal to Holdfast.
 const (

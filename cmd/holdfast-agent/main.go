@@ -32,18 +32,18 @@ func main() {
 	f.String("webhook-address", "", "`address` of the controller's webhook, for a role that has it")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		if *role != "node" {
-			return execProgramFromSameDir("holdfast-controller", "agent")
+			return execController()
 		}
 		return node.Run(ctx, rc, o, c, log)
 	}))
 }
 
-// execProgramFromSameDir replaces this process with the named program from the same directory. That program
-// gets args, followed by the arguments of this process.
-func execProgramFromSameDir(name string, args ...string) error {
+// execController replaces this process with the controller from the same directory, and passes the arguments on.
+func execController() error {
+	const name = "holdfast-controller"
 	self, err := os.Executable()
 	if err == nil {
-		err = syscall.Exec(filepath.Join(filepath.Dir(self), name), append(append([]string{name}, args...), os.Args[1:]...), os.Environ())
+		err = syscall.Exec(filepath.Join(filepath.Dir(self), name), append([]string{name, "agent"}, os.Args[1:]...), os.Environ())
 	}
 	return fmt.Errorf("start %s, which has the other roles: %w", name, err)
 }
