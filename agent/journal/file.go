@@ -212,13 +212,16 @@ func changeEntries(tx *bbolt.Tx, f func(*entryWriter) error) error {
 	return meta.Put(checksumKey(), b.checksum.encode())
 }
 
-// put stores the value of a key, or deletes the key if the value is nil.
-func (b *entryWriter) put(k, v []byte) error {
+func (b *entryWriter) drop(k []byte) error {
 	if old := b.bucket.Get(k); old != nil {
 		b.checksum.remove(k, old)
 	}
-	if v == nil {
-		return b.bucket.Delete(k)
+	return b.bucket.Delete(k)
+}
+
+func (b *entryWriter) put(k, v []byte) error {
+	if old := b.bucket.Get(k); old != nil {
+		b.checksum.remove(k, old)
 	}
 	b.checksum.add(k, v)
 	return b.bucket.Put(k, v)

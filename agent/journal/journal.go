@@ -63,7 +63,7 @@ func (b *entryWriter) applyPutsAndDrops(puts []lease.Entry, drops []netip.Addr) 
 		if err != nil {
 			return err
 		}
-		if err := b.put(k, nil); err != nil {
+		if err := b.drop(k); err != nil {
 			return fmt.Errorf("drop %s: %w", addr, err)
 		}
 	}

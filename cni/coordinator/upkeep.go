@@ -40,8 +40,8 @@ type Upkeep struct {
 	// added. probePending is set while a probe may still be answered.
 	probedAt     map[netip.Addr]time.Time
 	probePending bool
-	// lacksCIDRs has the path of each saved request at the last call of Look (newpods.go). clusterKnown is set if
-	// that call had the cluster's settings.
+	// lacksCIDRs maps the path of each saved request at the last call of Look to whether it lacks CIDRs. clusterKnown
+	// is set if that call had the cluster's settings.
 	lacksCIDRs   map[string]bool
 	clusterKnown bool
 }

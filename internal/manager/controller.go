@@ -108,7 +108,8 @@ func (c *Controller) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// checkReady is the readiness check. The controller stays out of the leader election while it fails.
+// checkReady is the readiness check. It fails after a restore of etcd, while the agents replay their journals. The
+// controller stays out of the leader election during that time.
 func (c *Controller) checkReady() error {
 	if c.awaitingReplay.Load() {
 		return restore.ErrReplayingJournals

@@ -83,10 +83,11 @@ type Agent struct {
 	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
 
-	// These fields are set when the journal is opened. A new journal may lack earlier assignments, until
-	// markJournalRebuilt has recorded on disk that it has them. An earlier agent may have kept no history of addresses.
+	// These fields are set once, when the journal is opened. journalIsNew means that it may lack earlier assignments,
+	// and historyIsIncomplete that the previous agent kept no history of addresses.
 	journalIsNew, historyIsIncomplete bool
-	markJournalRebuilt                func() error
+	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
+	markJournalRebuilt func() error
 
 	// initLessee sets these fields, once the node's UID is known. None of these parts knows the Agent.
 	assignments *history.Recorder

@@ -28,7 +28,8 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 	var addrs []netip.Addr
 	hostMACs := map[netip.Addr]string{}
 	for _, c := range q.Conflicts {
-		addrs, hostMACs[c.Address] = append(addrs, c.Address), c.MAC
+		addrs = append(addrs, c.Address)
+		hostMACs[c.Address] = c.MAC
 	}
 	defer a.assignments.ExplainReleases(assignment.ByConflict, matchAttachment(q.Attachment))()
 	aside, err := a.lessee.SetAsideFor(ctx, sandboxOf(q.Attachment), addrs, hostMACs, a.config.ConflictRest.Duration)

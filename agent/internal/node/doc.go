@@ -16,7 +16,7 @@
 //     the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.
 //
-// pods.go, pools.go and blocks.go have the caches and their event handlers.
+// pods.go, pools.go and blocks.go have the caches and their event handlers. agent.go creates the smaller ones.
 // An agent watches its own pods, its own Node and the blocks in which it has leases. Only an agent that
 // installs routes to other nodes watches all objects of a kind that grows with the cluster.
 //
@@ -25,7 +25,7 @@
 //   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
 //   - lostjournal.go finds the addresses in use when the agent starts without its journal.
 //   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
-//   - demand.go and leases.go control how many free addresses the node holds of each pool.
+//   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
 //   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
 //   - leaks.go releases addresses whose DEL never came; netns.go finds out which sandboxes still exist.
 //   - ownnode.go checks the addresses and kernel settings of the node itself.

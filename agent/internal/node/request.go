@@ -69,15 +69,15 @@ func (a *Agent) buildRequest(x *addition) {
 	}
 }
 
-// selectPools selects the pools, and adds their addresses that the interface may have to the request, with the pod's
-// routes for that interface. If no pool fits, the error is a [cni.Error], unless the pod only has to wait for its
+// selectPools sets x.Selected, and adds the pools' usable addresses and the pod's routes for the interface to the
+// request. If no pool fits, the error is a [cni.Error], unless the pod only has to wait for its
 // automatic pool.
 func (a *Agent) selectPools(x *addition, use cluster.AddressUse) error {
 	choose := selection.Select
 	if x.Bare.Sticky { // An interface that keeps its addresses may need no pool for an IP version.
 		choose = selection.SelectByVersion
 	}
-	x.Selected = selection.SelectedPools{}
+	x.Selected = selection.SelectedPools{} // A failure must not leave the pools of an earlier attempt.
 	selected, err := choose(x.In)
 	switch {
 	case errors.Is(err, selection.ErrPoolAwaited):

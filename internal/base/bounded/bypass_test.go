@@ -122,7 +122,7 @@ func TestNoObjectOfATenantIsCachedWhole(t *testing.T) {
 		"internal/controller/admission/serve.go", "internal/kube/restore/watch.go",
 		// These make all other caches.
 		"internal/kube/watch/watch.go", "internal/kube/watch/feed.go",
-	}, `^(watch\.New|(reconcile\.)?NewCache|cache\.New\w*(SharedIndexInformer|SharedInformer|InformerWithOptions|Reflector\w*))$`, `^[^,]*\(\),|Slim:`)
+	}, `^(watch\.New|cache\.New\w*(SharedIndexInformer|SharedInformer|InformerWithOptions|Reflector\w*))$`, `^[^,]*\(\),|Slim:`)
 }
 
 func TestEachParserHasAFuzzTarget(t *testing.T) {

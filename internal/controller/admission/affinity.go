@@ -58,7 +58,7 @@ func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionReq
 	}
 	changed := pod
 	switch {
-	case isPodCreation(q): // Its affinity replaces any that it has from the pod that it is a copy of.
+	case isPodCreation(q): // The new affinity replaces any that the pod was copied with.
 		pod.Namespace = q.Namespace
 		if pod.Name == "" { // The API server generates the name later. Only its form matters here.
 			const longestPrefix = 58

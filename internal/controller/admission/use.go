@@ -27,6 +27,7 @@ import (
 
 const (
 	// maxSingleReadsBeforeListing limits the IPBlocks, and the nodes' SpiderEndpoints, that are read one by one for a pool.
+	// If more are needed, all are listed at once.
 	maxSingleReadsBeforeListing = 256
 	// maxConcurrentReads is how many reads of blocks or endpoints run in parallel.
 	maxConcurrentReads = 8

@@ -64,8 +64,6 @@ func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node
 	return node, err
 }
 
-// addEventHandlers registers the handlers that check whether a node is gone. They run when the Node changes,
-// and when an IPBlock with one of its leases changes.
 func lesseeOf(node *corev1.Node) lease.Node {
 	return lease.Node{Name: node.Name, UID: string(node.UID)}
 }

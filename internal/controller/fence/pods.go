@@ -85,9 +85,12 @@ func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) erro
 	if err != nil {
 		return err
 	}
-	for _, a := range e.Addresses { // DRANET reuses the addresses of its NICs for the pod's next sandbox without asking again.
-		if len(pod.Spec.ResourceClaims) > 0 && dra.IsInterface(a.Interface) {
-			b.used[a.Addr] = lease.Identity{}
+	if len(pod.Spec.ResourceClaims) > 0 {
+		// DRANET reuses the addresses of its NICs for the pod's next sandbox without asking Holdfast again.
+		for _, a := range e.Addresses {
+			if dra.IsInterface(a.Interface) {
+				b.used[a.Addr] = lease.Identity{}
+			}
 		}
 	}
 	if b.hasNoSandbox(pod) {

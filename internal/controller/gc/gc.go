@@ -11,7 +11,10 @@
 // The lessee's agent then sees the block without the pin, lets the address cool down, and assigns it again or yields
 // it (package lease).
 //
-// The informer caches only select what to check, and quorum reads decide. Each other file has one further case:
+// The informer caches only select what to check. The decision to release an address depends on quorum reads
+// alone: an error, an empty list or a cache does not prove that the address is unused.
+//
+// Each other file has one further case:
 //
 //	set.go        a StatefulSet is deleted
 //	retention.go  a StatefulSet asks to retain its addresses

@@ -31,7 +31,6 @@ type unreleasedAddressCounts struct {
 	// singlePods is the number of addresses whose pin lasts only as long as one pod.
 	singlePods int
 	// externalHosts has one message for each address that a host outside the cluster uses.
-
 	externalHosts []string
 }
 

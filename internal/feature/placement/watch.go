@@ -210,8 +210,10 @@ func (r *reconciler) watchPodsWhileNeeded(ctx context.Context) error {
 		somePoolLimitsNodes := slices.ContainsFunc(r.Caches.Pools.All(), forecast.LimitsNodes)
 		return somePoolLimitsNodes || slices.ContainsFunc(pods.All(), func(p *pendingPod) bool { return p.isPlaced && !p.isBound })
 	}
-	for isRunning := watch.WaitForCacheSync(ctx, pods); isRunning && isNeeded(); {
-		isRunning = clock.Sleep(ctx, idleCheckInterval, nil)
+	if !watch.WaitForCacheSync(ctx, pods) {
+		return nil
+	}
+	for isNeeded() && clock.Sleep(ctx, idleCheckInterval, nil) {
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ const minKubernetesVersion = "1.31.0"
 
 // ReviewSwitchToHoldfast returns the consequences of replacing Spiderpool by Holdfast.
 func ReviewSwitchToHoldfast(c *ClusterSnapshot) []Finding {
+	// reviewLosses precedes reviewPools and reviewNetworks, which count its findings.
 	return collect(c, reviewKubernetesAndHelmReleases, reviewCRDs, reviewLosses, reviewPools, reviewSubnets, reviewAutomaticPools,
 		reviewNetworks, reviewWorkloadAnnotations, reviewEndpoints)
 }

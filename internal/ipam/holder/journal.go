@@ -149,6 +149,7 @@ func (j *JournalRebuilder) entryCandidatesForPod(pod *corev1.Pod, id identity.Id
 }
 
 // trustsAnnotationAddress reports whether to believe an address that only the pod's network-status annotation lists.
+// A tenant can write that annotation.
 func (j *JournalRebuilder) trustsAnnotationAddress(pod *corev1.Pod, ifname string, addr netip.Addr) bool {
 	mayBeForged := identity.IsMirrorPod(pod) && !cluster.HadSandbox(pod)
 	if mayBeForged || !lease.IsInterface(ifname) {

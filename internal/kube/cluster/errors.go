@@ -22,6 +22,9 @@ func wrapReadError(err error, description, name string) error {
 	return fmt.Errorf("read %s: %w", description, err)
 }
 
+// verbCreate is the one verb by which wrapWriteError judges an error differently.
+const verbCreate = "create"
+
 // wrapWriteError wraps the error of a write of the named object, if any. If the write definitely had no effect, the
 // result also wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused].
 func wrapWriteError(err error, verb, description, name string) error {
@@ -29,7 +32,7 @@ func wrapWriteError(err error, verb, description, name string) error {
 		return nil
 	}
 	isConflict := apierrors.IsConflict(err) || isObjectNotFound(err, name)
-	if verb == "create" { // A 404 then means that the namespace or the kind is missing.
+	if verb == verbCreate { // A 404 then means that the namespace or the kind is missing.
 		isConflict = apierrors.IsAlreadyExists(err)
 	}
 	switch {

@@ -75,7 +75,7 @@ func (o objectClient) create(ctx context.Context, from, into runtime.Object) err
 	err := retryThrottled(ctx, func() error {
 		return o.request(o.client.Post()).Body(from).MaxRetries(0).Do(ctx).Into(into)
 	})
-	return wrapWriteError(err, "create", o.description, o.name)
+	return wrapWriteError(err, verbCreate, o.description, o.name)
 }
 
 // mergePatch is a JSON merge patch of an object: null removes a value, a list replaces a list, and omitted

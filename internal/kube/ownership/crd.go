@@ -49,6 +49,7 @@ func ApplyCRD(ctx context.Context, api rest.Interface, name string, manifest []b
 		}
 	}
 
+	// Take the fields that differ between releases from their managers.
 	managers, err := Decode(stored.Metadata.ManagedFields)
 	if err != nil {
 		return err

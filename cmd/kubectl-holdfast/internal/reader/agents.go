@@ -117,7 +117,7 @@ func (r *Reader) askAgent(ctx context.Context, agent *corev1.Pod, container, wha
 	return nil
 }
 
-// errAgentTimeout is in the error about an agent that does not answer in time.
+// errAgentTimeout marks only the error about a timeout, after which an audit does not ask that agent again.
 var errAgentTimeout = errors.New("does not answer")
 
 // runBesideAgent runs a subcommand of `holdfast` in a container of an agent's pod, and returns its output.

@@ -159,7 +159,7 @@ func (b *auditBuilder) addVirtualMachineNames(ctx context.Context) {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		stored, err := b.ListMetadata(ctx, schema.GroupVersionResource{Group: "kubevirt.io", Version: "v1", Resource: resource}, "")
 		if err != nil && !apierrors.IsNotFound(err) {
-			// A missing right says nothing about whether KubeVirt is installed.
+			// A missing right says nothing about whether KubeVirt is installed, so ask whether the API server has its group.
 			if !apierrors.IsNotFound(b.kube.REST().Get().AbsPath("/apis/kubevirt.io").Do(ctx).Error()) {
 				b.recordUnchecked("virtual machines", b.explainAPIError(resource, err))
 			}

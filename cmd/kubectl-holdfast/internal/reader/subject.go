@@ -342,7 +342,7 @@ func (r *Reader) RecordsOfAllPools(ctx context.Context) (*AddressRecords, error)
 }
 
 // RecordsOfPrefix returns the records of the leased or pinned addresses in a prefix. Those of the pools that reach into it
-// are read too, so that these pools can be counted. The zero Prefix stands for all pools.
+// are read too, so that these pools can be counted. The zero Prefix stands for all pools, without journals.
 func (r *Reader) RecordsOfPrefix(ctx context.Context, prefix netip.Prefix) (*AddressRecords, error) {
 	l := newAddressRecordsLoader(r)
 	if err := l.loadPoolsAndBlocks(ctx); err != nil {

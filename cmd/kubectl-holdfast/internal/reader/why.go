@@ -35,7 +35,7 @@ type Explanation struct {
 	Findings []forecast.Finding `json:"findings,omitempty"`
 	// Refused is the last failure of the first waiting pod that has one. It is empty for the pods of files.
 	Refused PodRefusal `json:"-"`
-	// Pools are the pools as they would be.
+	// Pools are the stored pools, with those of the files applied.
 	Pools forecast.PoolsByName `json:"-"`
 }
 
@@ -164,6 +164,10 @@ func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why
 	for _, pod := range pods {
 		c.Resources[pod] = l.loadResourceAndIPAMClaims(ctx, pod)
 	}
+	return l.loadNetworks(ctx, c, pods)
+}
+
+func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	var names []string
 	for _, pod := range pods {
 		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})

@@ -28,8 +28,8 @@ import (
 // maxJudgedWaitingPods limits the pods of a workload whose events are read.
 const maxJudgedWaitingPods = 3
 
-// ExplainFiles explains which addresses and nodes the pods of the files would get. If the files have faults
-// afterwards, it explains nothing. Whatever could not be read is added to the notes of the files.
+// ExplainFiles explains which addresses and nodes the pods of the files would get once all files are applied. If
+// the files have faults, it explains nothing. Whatever could not be read is added to the notes of the files.
 func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Explanation, error) {
 	if !files.IsStored {
 		if err := r.DryRun(ctx, files); err != nil {

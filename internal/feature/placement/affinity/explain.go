@@ -188,7 +188,7 @@ func (e *Explanation) adviseBlockedPod(pod *corev1.Pod, plan *Plan) (advice []st
 			cmp.Or(abbreviateNames(e.AllowedIfRecreated), "other nodes"), recreate)}
 	case plan.isIncomplete:
 		return []string{"create or correct the networks and pools that the pod names"}
-	case len(e.tiedBy) > 0: // That is the fate of a local volume that is provisioned before the pod's pool exists.
+	case len(e.tiedBy) > 0: // Its volumes are on other nodes, as when a local volume is provisioned before the pool exists.
 		return []string{
 			"extend spec.nodeName or spec.nodeAffinity of the pool to a node of the volume (" + cmp.Or(abbreviateNames(e.Excluded), "none is left") + "), if its addresses work there",
 			fmt.Sprintf("or give up the volume with its data: kubectl delete pvc %s -n %s --wait=false; then %s; then create the PersistentVolumeClaim again, unless a StatefulSet does",

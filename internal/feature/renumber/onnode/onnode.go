@@ -70,7 +70,8 @@ type replacement struct {
 // interface of this very pod. It makes no request that the lessee would not make anyway.
 func (x *replacement) Gather(ctx context.Context) error {
 	f, r := x.feature, &x.Bare
-	if x.pending = nil; !r.Sticky {
+	x.pending = nil
+	if !r.Sticky {
 		return nil
 	}
 	for _, pool := range f.Pools.By(holderIndex, r.Namespace+"/"+r.Pod) {
