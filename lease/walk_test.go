@@ -8,7 +8,7 @@ import (
 	"go4.org/netipx"
 )
 
-func setOf(t testing.TB, ranges ...string) *netipx.IPSet {
+func ipSetOf(t testing.TB, ranges ...string) *netipx.IPSet {
 	t.Helper()
 	var b netipx.IPSetBuilder
 	for _, r := range ranges {
@@ -46,7 +46,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, b := range newPoolBlockIterator(setOf(t, test.ranges...), "seed").blocksFrom(0) {
+			for _, b := range newPoolBlockIterator(ipSetOf(t, test.ranges...), "seed").blocksFrom(0) {
 				got = append(got, b.String())
 			}
 			slices.Sort(got)
@@ -62,7 +62,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 // price of not remembering, and a claim finds it full the second time.
 func TestWalkMayVisitASharedBlockTwice(t *testing.T) {
 	seen := map[netip.Prefix]int{}
-	for _, b := range newPoolBlockIterator(setOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").blocksFrom(0) {
+	for _, b := range newPoolBlockIterator(ipSetOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").blocksFrom(0) {
 		seen[b]++
 	}
 	if len(seen) != 2 || seen[netip.MustParsePrefix("10.0.0.0/28")] != 2 || seen[netip.MustParsePrefix("10.0.0.16/28")] != 1 {
@@ -93,7 +93,7 @@ func TestBlockCount(t *testing.T) {
 }
 
 func TestWalkGoesOnAnywhereAndStillVisitsAll(t *testing.T) {
-	w := newPoolBlockIterator(setOf(t, "10.0.0.0-10.0.0.127"), "seed")
+	w := newPoolBlockIterator(ipSetOf(t, "10.0.0.0-10.0.0.127"), "seed")
 	for begin := range w.totalBlocks {
 		var got []netip.Prefix
 		for at, b := range w.blocksFrom(begin) {
@@ -111,7 +111,7 @@ func TestWalkGoesOnAnywhereAndStillVisitsAll(t *testing.T) {
 
 func TestLargeSetsAreWalkedFromAPlaceOfTheNode(t *testing.T) {
 	for _, ranges := range []string{"10.0.0.0/8", "fd00::/48", "0.0.0.0/0", "::/0"} {
-		set := setOf(t, ranges)
+		set := ipSetOf(t, ranges)
 		starts := map[netip.Prefix]bool{}
 		for _, node := range []string{"a", "b", "c", "d"} {
 			w := newPoolBlockIterator(set, node)

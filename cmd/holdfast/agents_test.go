@@ -88,8 +88,8 @@ func (a *agents) node(t *testing.T, name string, ready corev1.ConditionStatus, h
 	}
 }
 
-// asJob writes a kubeconfig with the rights that the chart gives to the job.
-func asJob(t *testing.T, config *rest.Config) string {
+// kubeconfigOfJob writes a kubeconfig with the rights that the chart gives to the job.
+func kubeconfigOfJob(t *testing.T, config *rest.Config) string {
 	t.Helper()
 	helm, kubectl := apitest.Program(t, "helm"), apitest.Program(t, "kubectl")
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
@@ -122,7 +122,7 @@ func (i *interrupted) Write(text []byte) (int, error) {
 func TestNodeThatIsDownIsNotAwaited(t *testing.T) {
 	config := servers.Config(t)
 	a := installAgents(t, config)
-	kubeconfig := asJob(t, config)
+	kubeconfig := kubeconfigOfJob(t, config)
 	await := func(fails bool, say string) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
