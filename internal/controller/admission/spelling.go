@@ -63,9 +63,7 @@ func Respell(raw []byte) Respelled {
 	}
 	r.respellRanges("ips", routers)
 	r.respellRanges("excludeIPs", nil)
-	if more := len(r.Warnings) - maxSpellingWarnings; more > 0 {
-		r.Warnings = append(r.Warnings[:maxSpellingWarnings], fmt.Sprintf("%d more values are stored in another form: kubectl get -o yaml shows them", more))
-	}
+	r.Warnings = bounded.First(r.Warnings, maxSpellingWarnings, "%d more values are stored in another form: kubectl get -o yaml shows them")
 	if len(r.Warnings) > 0 {
 		r.Object, _ = json.Marshal(object) // It was decoded from JSON.
 	}

@@ -10,6 +10,7 @@ import (
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -115,10 +116,7 @@ func (w unreleasedAddressCounts) String() string {
 	if w.singlePods > 0 {
 		texts = append(texts, fmt.Sprintf("%d kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)", w.singlePods))
 	}
-	texts = append(texts, w.externalHosts[:min(len(w.externalHosts), maxListedHolders)]...)
-	if more := len(w.externalHosts) - maxListedHolders; more > 0 {
-		texts = append(texts, fmt.Sprintf("%d more are used by such machines", more))
-	}
+	texts = append(texts, bounded.First(w.externalHosts, maxListedHolders, "%d more are used by such machines")...)
 	return strings.Join(texts, "; ")
 }
 

@@ -3,10 +3,9 @@ package holder
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"net/netip"
-	"strings"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -129,8 +128,5 @@ func EvidenceFromEndpoint(e *lease.Endpoint) []Evidence {
 
 // JoinFirstNames joins the first names of a list for a message, and says how many more there are.
 func JoinFirstNames(names []string, shown int) string {
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	return bounded.JoinFirst(names, ", ", shown, "and %d more")
 }

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/util/jsonpath"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
 
 // outputAPIVersion is the apiVersion in JSON and YAML output. No API server serves this version.
@@ -206,11 +207,11 @@ func (s *cliSession) printLabelled(label string, messages []string) {
 
 // printNotes prints the first few notes about records that could not be read.
 func (s *cliSession) printNotes(notes []string) {
-	s.printLabelled("note", firstMessages(notes, maxNotesShown, "and %d more parts are missing"))
+	s.printLabelled("note", bounded.First(notes, maxNotesShown, "and %d more parts are missing"))
 }
 
 func (s *cliSession) printLines(label string, messages []string) {
-	s.printLabelled(label, firstMessages(messages, maxMessagesShown, "and %d more"))
+	s.printLabelled(label, bounded.First(messages, maxMessagesShown, "and %d more"))
 }
 
 // printWrappedLines is like printLines, but keeps the lines of the default format within a width in a pipe too.
@@ -219,17 +220,9 @@ func (s *cliSession) printWrappedLines(label string, messages []string) {
 		s.printLines(label, messages)
 		return
 	}
-	for _, text := range firstMessages(messages, maxMessagesShown, "and %d more") {
+	for _, text := range bounded.First(messages, maxMessagesShown, "and %d more") {
 		s.errOut.Wrap(label+": ", 2, text)
 	}
-}
-
-// firstMessages returns the messages that are shown, and one in a format that counts the others.
-func firstMessages(messages []string, shown int, format string) []string {
-	if more := len(messages) - shown; more > 0 {
-		return append(messages[:shown:shown], fmt.Sprintf(format, more))
-	}
-	return messages
 }
 
 type customColumn struct {

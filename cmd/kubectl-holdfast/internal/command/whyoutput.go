@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/terminal"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
@@ -277,11 +278,4 @@ func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) str
 	return text
 }
 
-func abbreviateList(names []string) string {
-	const shown = 3
-	text := strings.Join(names[:min(len(names), shown)], ",")
-	if more := len(names) - shown; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
-}
+func abbreviateList(names []string) string { return bounded.JoinFirst(names, ",", 3, "and %d more") }

@@ -2,7 +2,6 @@ package reader
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 )
 
@@ -102,8 +102,5 @@ func isReportedUnready(pod *corev1.Pod) bool {
 }
 
 func formatNodeNames(nodes []string) string {
-	if more := len(nodes) - maxNodesInWarning; more > 0 {
-		return fmt.Sprintf("%s and %d more nodes (-o json lists all)", strings.Join(nodes[:maxNodesInWarning], ", "), more)
-	}
-	return strings.Join(nodes, ", ")
+	return bounded.JoinFirst(nodes, ", ", maxNodesInWarning, "and %d more nodes (-o json lists all)")
 }

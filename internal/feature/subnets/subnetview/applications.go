@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
@@ -159,9 +160,5 @@ func FormatSet(addrs subnetplan.Set) string {
 // FormatRanges joins the first ranges for a message, and counts the others.
 func FormatRanges(ranges []string) string {
 	const shown = 4
-	text := strings.Join(ranges[:min(len(ranges), shown)], ",")
-	if more := len(ranges) - shown; more > 0 {
-		text += fmt.Sprintf(" and %d more ranges", more)
-	}
-	return cmp.Or(text, "no address")
+	return cmp.Or(bounded.JoinFirst(ranges, ",", shown, "and %d more ranges"), "no address")
 }
