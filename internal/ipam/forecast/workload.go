@@ -118,6 +118,11 @@ func MayRunOn(pod *corev1.Pod, node *corev1.Node) bool {
 	if pod.Spec.NodeName != "" {
 		return node.Name == pod.Spec.NodeName
 	}
+	return MayBeScheduledTo(pod, node)
+}
+
+// MayBeScheduledTo reports whether a pod's selector, affinity and tolerations allow a node. An invalid term matches no node.
+func MayBeScheduledTo(pod *corev1.Pod, node *corev1.Node) bool {
 	allowed, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node)
 	_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, node.Spec.Taints, pod.Spec.Tolerations, isBlockingAdminTaint, true)
 	return err == nil && allowed && !repelled

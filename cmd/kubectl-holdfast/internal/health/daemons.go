@@ -9,12 +9,10 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	schedulinghelper "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
-	"k8s.io/klog/v2"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
@@ -73,12 +71,7 @@ func (d *Daemons) NodesThatNeed(component string) map[string]bool {
 
 // selects reports whether a DaemonSet wants a pod on a node. Kubernetes' own taints say how a node is, and not what it is for.
 func selects(set *appsv1.DaemonSet, node *corev1.Node) bool {
-	pod := &corev1.Pod{Spec: set.Spec.Template.Spec}
-	matches, _ := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node) // An invalid term matches no node.
-	_, isRepelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, node.Spec.Taints, pod.Spec.Tolerations, func(t *corev1.Taint) bool {
-		return t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/")
-	}, true)
-	return matches && !isRepelled
+	return forecast.MayBeScheduledTo(&corev1.Pod{Spec: set.Spec.Template.Spec}, node)
 }
 
 // judgeDaemon compares the pods of a component with the nodes that need one.
