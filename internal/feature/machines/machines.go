@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -114,12 +115,8 @@ func (m virtualMachineFinder) isKubeVirtObjectAlive(ctx context.Context, kind, n
 func readMetadata(ctx context.Context, request *rest.Request, kindSuffix, name string, into any) error {
 	result := request.SetHeader("Accept", "application/json;as=PartialObjectMetadata"+kindSuffix+";g=meta.k8s.io;v=v1").Do(ctx)
 	err := result.Error()
-	var status apierrors.APIStatus
-	if apierrors.IsNotFound(err) && errors.As(err, &status) {
-		d := status.Status().Details
-		if d != nil && d.Name == name && name != "" && !apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) {
-			return fmt.Errorf("%w: %w", lease.ErrNotFound, err)
-		}
+	if name != "" && cluster.IsObjectNotFound(err, name) {
+		return fmt.Errorf("%w: %w", lease.ErrNotFound, err)
 	}
 	if err != nil {
 		return err

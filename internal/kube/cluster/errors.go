@@ -16,7 +16,7 @@ func wrapReadError(err error, description, name string) error {
 	switch {
 	case err == nil:
 		return nil
-	case isObjectNotFound(err, name):
+	case IsObjectNotFound(err, name):
 		return fmt.Errorf("read %s: %w: %w", description, lease.ErrNotFound, err)
 	}
 	return fmt.Errorf("read %s: %w", description, err)
@@ -31,7 +31,7 @@ func wrapWriteError(err error, verb, description, name string) error {
 	if err == nil {
 		return nil
 	}
-	isConflict := apierrors.IsConflict(err) || isObjectNotFound(err, name)
+	isConflict := apierrors.IsConflict(err) || IsObjectNotFound(err, name)
 	if verb == verbCreate { // A 404 then means that the namespace or the kind is missing.
 		isConflict = apierrors.IsAlreadyExists(err)
 	}
@@ -46,10 +46,10 @@ func wrapWriteError(err error, verb, description, name string) error {
 	return fmt.Errorf("%s %s: %w", verb, description, err)
 }
 
-// isObjectNotFound reports whether the error means that the named object does not exist. An API server that
+// IsObjectNotFound reports whether the error means that the named object does not exist. An API server that
 // does not serve the kind also answers 404, but that error names no object, or is the generic error that
 // client-go builds from an unknown response body.
-func isObjectNotFound(err error, name string) bool {
+func IsObjectNotFound(err error, name string) bool {
 	var status apierrors.APIStatus
 	if !apierrors.IsNotFound(err) || !errors.As(err, &status) {
 		return false
