@@ -26,12 +26,17 @@ type ID struct {
 
 // NewID returns the ID of a workload.
 func NewID(apiVersion, kind, namespace, name string) ID {
-	group, _ := splitAPIVersion(apiVersion)
-	return ID{Group: group, Kind: kind, Namespace: namespace, Name: labelValue(name)}
+	return ID{Group: APIGroupOf(apiVersion), Kind: kind, Namespace: namespace, Name: labelValue(name)}
 }
 
 // String returns the kind, namespace and name for a message, such as "Deployment shop/web".
 func (id ID) String() string { return id.Kind + " " + id.Namespace + "/" + id.Name }
+
+// APIGroupOf returns the group in an apiVersion.
+func APIGroupOf(apiVersion string) string {
+	group, _ := splitAPIVersion(apiVersion)
+	return group
+}
 
 func splitAPIVersion(apiVersion string) (group, version string) {
 	if group, version, found := strings.Cut(apiVersion, "/"); found {

@@ -65,7 +65,7 @@ func ServesPod(pool *v2beta1.SpiderIPPool, pod *corev1.Pod) bool {
 
 // ownerBeforeBackup returns the ReplicaSet or StatefulSet that is going to adopt a restored pod, or nil.
 func ownerBeforeBackup(pod *corev1.Pod) *metav1.OwnerReference {
-	name, _ := cutLastPart(pod.Name)
+	name, _ := CutLastPart(pod.Name)
 	switch {
 	case pod.Labels[RestoreLabel] == "" || len(pod.OwnerReferences) > 0 || name == "":
 	case pod.Labels[appsv1.StatefulSetPodNameLabel] == pod.Name:
@@ -79,7 +79,7 @@ func ownerBeforeBackup(pod *corev1.Pod) *metav1.OwnerReference {
 // ParentOfRevision returns the Deployment or Rollout that gives a ReplicaSet this name and its pods these labels.
 // The result is zero if there is none.
 func ParentOfRevision(namespace, replicaSet string, podLabels map[string]string) ID {
-	switch name, suffix := cutLastPart(replicaSet); suffix {
+	switch name, suffix := CutLastPart(replicaSet); suffix {
 	case "":
 	case podLabels[appsv1.DefaultDeploymentUniqueLabelKey]:
 		return NewID("apps/v1", "Deployment", namespace, name)
@@ -93,7 +93,7 @@ func ParentOfRevision(namespace, replicaSet string, podLabels map[string]string)
 // with the minutes since 1970. A pod that is not stored yet has no time, which fits all such names.
 func ParentOfScheduledRun(job ID, at time.Time, tolerance time.Duration) ID {
 	const digits = 8
-	name, suffix := cutLastPart(job.Name)
+	name, suffix := CutLastPart(job.Name)
 	minutes, err := strconv.ParseInt(suffix, 10, 32)
 	fits := at.IsZero() || at.Sub(time.Unix(minutes*60, 0)).Abs() < tolerance
 	if err != nil || len(suffix) != digits || !fits {
@@ -109,17 +109,17 @@ func OwnerNames(ownerKind, name string) (names []string) {
 	case "VirtualMachineInstance":
 		return []string{labelValue(name)}
 	case "StatefulSet":
-		set, _ := cutLastPart(name)
+		set, _ := CutLastPart(name)
 		return []string{labelValue(set)}
 	}
-	for ; name != ""; name, _ = cutLastPart(name) {
+	for ; name != ""; name, _ = CutLastPart(name) {
 		names = append(names, labelValue(name))
 	}
 	return names
 }
 
-// cutLastPart cuts a name at its last hyphen. Both results are empty if it has none.
-func cutLastPart(name string) (before, after string) {
+// CutLastPart cuts a name at its last hyphen. Both results are empty if it has none.
+func CutLastPart(name string) (before, after string) {
 	if i := strings.LastIndexByte(name, '-'); i > 0 {
 		return name[:i], name[i+1:]
 	}

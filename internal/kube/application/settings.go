@@ -100,8 +100,7 @@ type Kind struct {
 
 // GroupKind returns the kind without its version.
 func (k Kind) GroupKind() schema.GroupKind {
-	group, _ := splitAPIVersion(k.APIVersion)
-	return schema.GroupKind{Group: group, Kind: k.Kind}
+	return schema.GroupKind{Group: APIGroupOf(k.APIVersion), Kind: k.Kind}
 }
 
 // GroupVersionResource returns the resource for requests to the API server.

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/client-go/util/jsonpath"
 
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -37,7 +38,7 @@ func (k StablePodOwnerKinds) Validate() error {
 			return fmt.Errorf("[%d]: %w", i, err)
 		}
 		if first, _ := k.findKind(kind.APIVersion, kind.Kind); first != kind {
-			return fmt.Errorf("[%d]: %s of group %q is named twice", i, kind.Kind, apiGroupOf(kind.APIVersion))
+			return fmt.Errorf("[%d]: %s of group %q is named twice", i, kind.Kind, application.APIGroupOf(kind.APIVersion))
 		}
 	}
 	return nil
@@ -47,7 +48,7 @@ func (k StablePodOwnerKind) validate() error {
 	switch {
 	case k.APIVersion == "" || k.Kind == "":
 		return errors.New("apiVersion or kind is missing")
-	case apiGroupOf(k.APIVersion) == appsv1.GroupName && k.Kind == "StatefulSet":
+	case application.APIGroupOf(k.APIVersion) == appsv1.GroupName && k.Kind == "StatefulSet":
 		return errors.New("enableStatefulSet is the setting for the StatefulSets of Kubernetes")
 	case k.Replicas != "" && k.Pods != "":
 		return errors.New("replicas and pods are both set: name one")
@@ -65,7 +66,7 @@ func (k StablePodOwnerKind) listsPods() bool { return k.Replicas != "" || k.Pods
 // pod's owner reference may use another version.
 func (k StablePodOwnerKinds) findKind(apiVersion, kind string) (StablePodOwnerKind, bool) {
 	for _, named := range k {
-		if named.Kind == kind && apiGroupOf(named.APIVersion) == apiGroupOf(apiVersion) {
+		if named.Kind == kind && application.APIGroupOf(named.APIVersion) == application.APIGroupOf(apiVersion) {
 			return named, true
 		}
 	}
@@ -79,14 +80,6 @@ func (r AddressKeepingRules) OwnerKindListingPods(owner lease.Reference) (Stable
 	ofKubernetes := StablePodOwnerKind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
 	kind, ok := append(StablePodOwnerKinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)
 	return kind, ok && kind.listsPods()
-}
-
-func apiGroupOf(apiVersion string) string {
-	group, _, found := strings.Cut(apiVersion, "/")
-	if !found {
-		return "" // The core group has no name.
-	}
-	return group
 }
 
 // parseJSONPath parses a JSONPath without braces, such as .spec.replicas. When the path is evaluated, a missing

@@ -8,6 +8,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // TopOwner returns the kind and name of the pod's top-level owner, such as its Deployment. It fetches no
@@ -38,15 +40,12 @@ const maxCronJobDelay = 7 * 24 * time.Hour
 // kube-controller-manager). If the number is not a time shortly before the pod's creation, a user chose the
 // name, and ok is false.
 func cronJobOf(job string, created time.Time) (cronJob string, ok bool) {
-	i := strings.LastIndexByte(job, '-')
-	if i < 1 {
-		return "", false
-	}
-	minutes, err := strconv.ParseInt(job[i+1:], 10, 64)
+	cronJob, suffix := application.CutLastPart(job)
+	minutes, err := strconv.ParseInt(suffix, 10, 64)
 	if err != nil || minutes < 0 || minutes > created.Unix()/60+1 {
 		return "", false
 	}
-	return job[:i], created.Sub(time.Unix(minutes*60, 0)) < maxCronJobDelay
+	return cronJob, created.Sub(time.Unix(minutes*60, 0)) < maxCronJobDelay
 }
 
 // IsRestored reports whether a pod has the label that Velero sets on each object that it restores.

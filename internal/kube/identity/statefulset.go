@@ -2,9 +2,10 @@ package identity
 
 import (
 	"strconv"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // StatefulSetOrdinals is the range of ordinals that a StatefulSet wants, [Start, Start+Replicas)
@@ -36,13 +37,10 @@ func (w StatefulSetOrdinals) Wants(ordinal int32) bool {
 // of the StatefulSet and the ordinal. It refuses ordinals that the StatefulSet
 // controller never writes: with leading zeros, with a sign, or above an int32.
 func SplitStatefulSetPodName(pod string) (statefulSet string, ordinal int32, ok bool) {
-	i := strings.LastIndexByte(pod, '-')
-	if i < 1 {
+	statefulSet, suffix := application.CutLastPart(pod)
+	n, err := strconv.ParseInt(suffix, 10, 32)
+	if err != nil || n < 0 || strconv.FormatInt(n, 10) != suffix {
 		return "", 0, false
 	}
-	n, err := strconv.ParseInt(pod[i+1:], 10, 32)
-	if err != nil || n < 0 || strconv.FormatInt(n, 10) != pod[i+1:] {
-		return "", 0, false
-	}
-	return pod[:i], int32(n), true
+	return statefulSet, int32(n), true
 }
