@@ -230,14 +230,11 @@ func DecodeKept(k lease.Kept, s Standing) KeptAddress {
 	}
 }
 
-// KeptInEndpoint decodes an address of an endpoint, for a pod on the named node. The name may be empty.
-func KeptInEndpoint(e *lease.Endpoint, a lease.EndpointAddress, node string) KeptAddress {
+// KeptInEndpoint decodes an address of an endpoint, for a pod whose node is not known.
+func KeptInEndpoint(e *lease.Endpoint, a lease.EndpointAddress) KeptAddress {
 	s := Kept
-	switch {
-	case cluster.AwaitsFirstPod(e):
+	if cluster.AwaitsFirstPod(e) {
 		s = Moved | Requested
-	case KnownAndDifferent(e.Node, node):
-		s = Moved
 	}
 	return DecodeKept(lease.Kept{Addr: a.Addr, Interface: a.Interface, Detail: a.Detail}, s)
 }

@@ -44,7 +44,7 @@ type CurrentAddress struct {
 func CurrentAddressOf(e *lease.Endpoint, a lease.EndpointAddress, pool string) CurrentAddress {
 	current := CurrentAddress{Interface: a.Interface, Pool: pool, Addr: a.Addr}
 	if e.Sticky {
-		current.Kept, current.lastNode = new(selection.KeptInEndpoint(e, a, "")), e.Node
+		current.Kept, current.lastNode = new(selection.KeptInEndpoint(e, a)), e.Node
 	}
 	return current
 }

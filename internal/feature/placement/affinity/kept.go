@@ -34,7 +34,7 @@ func (in *Inputs) keptAddresses(pod *selection.Pod) (kept []keptAddress) {
 	}
 	for _, a := range e.Addresses {
 		if !dra.IsInterface(a.Interface) {
-			kept = append(kept, keptAddress{selection.KeptInEndpoint(&e, a, ""), e.Node})
+			kept = append(kept, keptAddress{selection.KeptInEndpoint(&e, a), e.Node})
 		}
 	}
 	return kept
