@@ -112,9 +112,9 @@ func PolicyForSpiderpoolHandover() EvidencePolicy { return EvidencePolicy{endedP
 // ignores pins. Packages fence and pins use it.
 func PolicyForPodAddressesInUse() EvidencePolicy { return EvidencePolicy{} }
 
-// PolicyForSubnetPlan returns the policy that finds who has the leased and pinned addresses of a subnet. It accepts
-// every pin, because each keeps its address from the pods of other applications.
-func PolicyForSubnetPlan() EvidencePolicy {
+// PolicyForInventory returns the policy that finds who has leased and pinned addresses, for the plan of a subnet and
+// for kubectl holdfast. It accepts every pin, because each keeps its address from the pods of other applications.
+func PolicyForInventory() EvidencePolicy {
 	pins := append(kindsThatOutlivePods(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim, lease.HolderExternalHost, lease.HolderNode)
 	return EvidencePolicy{pins: pins}
 }
@@ -124,6 +124,3 @@ func PolicyForSubnetPlan() EvidencePolicy {
 func PolicyForConfirmedHolders() EvidencePolicy {
 	return EvidencePolicy{pins: kindsThatOutlivePods(), confirmedOnly: true}
 }
-
-// PolicyForInventory returns the policy with which kubectl holdfast describes an address that no journal has.
-func PolicyForInventory() EvidencePolicy { return PolicyForSubnetPlan() }

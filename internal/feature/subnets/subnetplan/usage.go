@@ -82,7 +82,7 @@ func (r *Records) Usage() Usage {
 		endpoints[e.Record.Namespace+"/"+e.Record.Pod] = e
 	}
 	u := Usage{Taken: Union(taken), Foreign: r.Foreign, requests: r.requests(), stranded: Union(stranded), assignedFrom: map[string]Set{}}
-	for addr, h := range holder.Find(holder.ClusterObjects{Blocks: r.Blocks, Endpoints: r.Endpoints}, holder.PolicyForSubnetPlan()).Holders() {
+	for addr, h := range holder.Find(holder.ClusterObjects{Blocks: r.Blocks, Endpoints: r.Endpoints}, holder.PolicyForInventory()).Holders() {
 		if !u.Taken.Contains(addr) {
 			continue // An endpoint may outlast its lease.
 		}
