@@ -8,6 +8,7 @@
 //	stall.go    ends work that gets no further page
 //	slim.go     reduces an object to what a cache may keep
 //	message.go  shortens the messages that quote a tenant's text
+//	first.go    shortens the lists in messages
 //
 // A text beyond a limit is unknown, and unknown means taken. So a caller may refuse a new address because of an
 // [Error], but never releases one.
