@@ -140,7 +140,10 @@ func retryDialErrors[R any](ctx context.Context, request func() (R, error)) (R, 
 // Get returns the cached object with the given key. The key is namespace/name, or only the name for a
 // cluster-scoped kind.
 func (i Informer[T]) Get(key string) (object T, ok bool) {
-	found, _, _ := i.GetStore().GetByKey(key) // An informer's store never fails, and returns nil for a missing key.
+	found, exists, err := i.GetStore().GetByKey(key)
+	if err != nil || !exists {
+		return object, false
+	}
 	object, ok = found.(T)
 	return object, ok
 }
