@@ -53,10 +53,10 @@ type Controller struct {
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
-	// factsReader returns the reader with which the webhook judges workloads and places new pods. The webhook runs
-	// it, and shares it with the leader.
-	factsReader func() *admission.FactsReader
-	timing      electionTiming
+	// reader is created by the first call of [Controller.factsReader].
+	reader     *admission.FactsReader
+	readerOnce sync.Once
+	timing     electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
 	cidrRefreshInterval time.Duration
 	// pinCheckPeriod is how often the pins of single pods are compared with these pods.
@@ -77,19 +77,25 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 }
 
 // New returns a controller that is not running yet, and registers its metrics with the daemon.
-func New(d *daemon.Daemon, o Options, conf daemon.Config) *Controller {
-	c := &Controller{
-		Daemon: d, options: o, config: conf, metrics: metrics.NewCluster(conf.Endpoints == daemon.EndpointsForStatefulSetsOnly),
+func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
+	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
+	d.Metrics.MustRegister(clusterMetrics)
+	return &Controller{
+		Daemon: d, options: o, config: c, metrics: clusterMetrics,
 		timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute, pinCheckPeriod: pins.DefaultCheckPeriod,
 	}
-	c.factsReader = sync.OnceValue(func() *admission.FactsReader {
-		return admission.NewFactsReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+}
+
+// factsReader returns the reader with which the webhook judges workloads and places new pods. The webhook runs it,
+// and shares it with the leader.
+func (c *Controller) factsReader() *admission.FactsReader {
+	c.readerOnce.Do(func() {
+		c.reader = admission.NewFactsReader(c.Cluster, c.facts(), func(smc *v2beta1.SpiderMultusConfig) (string, error) {
 			rendered, err := multus.Render(smc)
 			return rendered.Config, err
 		})
 	})
-	d.Metrics.MustRegister(c.metrics)
-	return c
+	return c.reader
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.
