@@ -20,12 +20,17 @@ func TestStatefulSetThatMovesOntoTheLANAndOffGetsAddressesThatWorkThere(t *testi
 	annotate(fmt.Sprintf(`{%q: "kube-system/macvlan-ens192", %q: %q}`, networkAnnotation, poolAnnotation, use(pool)))
 	onLAN := s.ready("db", 1, plain...)
 	s.within("10.6.139.1", "10.6.139.4", onLAN)
+	s.complains(&onLAN[0], "instead of "+plain[0].Status.PodIP+": the interface was in network holdfast, and is in network macvlan-ens192")
 
 	s.uncordon(plain[0].Spec.NodeName) // Its journal still has the first address.
 	s.cordon(onLAN[0].Spec.NodeName)
 	annotate("null")
 	off := s.ready("db", 1, onLAN...)
 	s.within("10.244.0.0", "10.244.255.255", off)
-	s.complains(&off[0], "instead of "+onLAN[0].Status.PodIP+": the interface was in network macvlan-ens192")
+	// If the pod is back before the collector has released the first address, the node answers from its journal, and
+	// does not learn of the address in between.
+	if off[0].Status.PodIP != plain[0].Status.PodIP {
+		s.complains(&off[0], "instead of "+onLAN[0].Status.PodIP+": the interface was in network macvlan-ens192")
+	}
 	s.counts(2*grace, pool, 0)
 }
