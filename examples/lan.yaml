@@ -4,13 +4,13 @@ kind: SpiderMultusConfig
 metadata: {name: lan, namespace: kube-system}
 spec:
   cniType: macvlan
-  macvlan: {master: [ens192]}          # replace: an interface of your nodes
+  macvlan: {master: [ens192]}          # replace: an interface of your nodes. For a VLAN, add vlanID
 ---
 apiVersion: spiderpool.spidernet.io/v2beta1
 kind: SpiderIPPool
 metadata: {name: databases}
 spec:
-  subnet: 10.6.0.0/16                  # replace: that interface's subnet,
+  subnet: 10.6.0.0/16                  # replace: the subnet of that LAN or VLAN,
   gateway: 10.6.0.1                    # its router,
   ips: [10.6.170.101-10.6.170.110]     # and addresses that nothing else uses
 ---
