@@ -64,6 +64,28 @@ func TestEachRuleAppliesToItsStandings(t *testing.T) {
 	}
 }
 
+func TestNarrowLeavesExactlyTheAddressesThatMayHaveAllows(t *testing.T) {
+	addr := netip.MustParseAddr
+	pool := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: v2beta1.Ranges{"10.1.0.1-10.1.0.99"}}}
+	all, err := pool.Spec.Addresses()
+	if err != nil {
+		t.Fatal(err)
+	}
+	someRanges := ipamkeys.Ranges{{First: addr("10.1.0.10"), Last: addr("10.1.0.50"), Exclude: []netip.Prefix{netip.MustParsePrefix("10.1.0.16/30")}}}
+	for _, ranges := range []ipamkeys.Ranges{nil, someRanges} {
+		for _, refused := range [][]netip.Addr{nil, {addr("10.1.0.2"), addr("10.1.0.30")}} {
+			in := inputOnRack(nil, pool)
+			in.Config.Ranges, in.Renumbering.Refused = ranges, refused
+			left := selection.Narrow(in, pool, all)
+			for a := addr("10.1.0.1"); all.Contains(a); a = a.Next() {
+				if refusal := selection.MayHave(in, selection.New, pool, a); left.Contains(a) != (refusal == "") {
+					t.Errorf("with ranges %v and without %v, %s is left: %t, but its refusal is %q", ranges, refused, a, left.Contains(a), refusal)
+				}
+			}
+		}
+	}
+}
+
 func TestOnlyTheRefusalOfANewAddressAdvisesToChangeTheNetworksRange(t *testing.T) {
 	addr := netip.MustParseAddr("10.1.0.2")
 	pool := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: v2beta1.Ranges{"10.1.0.1-10.1.0.99"}}}
