@@ -110,6 +110,16 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 	}
 }
 
+func TestGuidesLinkEachNameToTheFileThatDeclaresIt(t *testing.T) {
+	guides := read(t, "../ARCHITECTURE.md") + read(t, "../CONTRIBUTING.md") + read(t, "../TESTING.md")
+	for _, link := range all(t, "\\[`(?:\\w+\\.)?([A-Z]\\w+`\\]\\([^)]+\\.go)\\)", guides) {
+		name, file, _ := strings.Cut(link, "`](")
+		if !regexp.MustCompile(`(?m)^(type|func|func \(.*?\)) ` + name + `\b`).MatchString(read(t, "../"+file)) {
+			t.Errorf("%s does not declare %s", file, name)
+		}
+	}
+}
+
 // `make release` refuses a version that the changelog lacks, and a reader should build the newest one.
 func TestCommandsNameTheNewestVersionOfTheChangelog(t *testing.T) {
 	newest := regexp.MustCompile(`(?m)^## (.*)$`).FindStringSubmatch(read(t, "../CHANGELOG.md"))[1]

@@ -12,7 +12,7 @@
 //	refusals     gives a pod without a network an event with cause and cure
 //	admission    is the webhook
 //
-// No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is
+// No ordinary pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is
 // conditional on the resourceVersion that its decision was based on. So a controller that has lost the
 // leadership without noticing can only get update conflicts. The election only saves requests. While there is
 // no leader, the counts in the pools' status become stale, and the release of addresses is delayed.

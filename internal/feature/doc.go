@@ -15,11 +15,9 @@
 //
 // A feature joins through plain lists:
 //
-//	sources of pools       sources.go, for all programs
-//	candidates of an ADD   agent/internal/features, with all else that an agent runs
-//	duties                 internal/manager/duties.go
-//	kinds of owner         internal/manager/duties.go
-//	routes of the webhook  internal/manager/webhook.go
+//	sources of pools, replacers  sources.go, for all programs
+//	candidates of an ADD         agent/internal/features, with all else that an agent runs
+//	duties, kinds of owner       internal/manager/duties.go
 //
 // What the agent runs of a feature is in its package onnode, so that the agent does not link the controller.
 package feature
