@@ -51,15 +51,14 @@ func (s *scenario) nodesWithNewPods(component string, old []corev1.Pod) (nodes [
 }
 
 func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
-	const programs = "/usr/src/multus-cni/bin/"
 	for i, bad := range []struct {
-		name, kind, component, daemonSet, value, path, warning string
+		name, kind, component, imageOf, value, path, warning string
 		// stopsPods is set if the node that has got the release starts no pods.
 		stopsPods bool
 	}{
-		{"thin Multus", thin, "multus", "holdfast-multus", "multus.image.tag", programs + "multus", "the plugin fails a trial ADD: no answer", false},
+		{"thin Multus", thin, "multus", "holdfast", "image.tag", "/usr/local/bin/holdfast-multus", "the plugin fails a trial ADD: no answer", false},
 		{"agent", thin, "agent", "holdfast", "image.tag", "/usr/local/bin/holdfast-agent", "5710/healthz", true},
-		{"thick Multus", thick, "multus", "holdfast-multus", "multus.image.tag", programs + "multus-daemon", "the container daemon does not listen", true},
+		{"thick Multus", thick, "multus", "holdfast-multus", "multus.image.tag", "/usr/src/multus-cni/bin/multus-daemon", "the container daemon does not listen", true},
 	} {
 		t.Run(bad.name, func(t *testing.T) {
 			installed(t, "--set", bad.kind)
@@ -67,7 +66,7 @@ func TestBadReleaseStopsAtTheFirstNodeAndARollbackHealsIt(t *testing.T) {
 			pool := s.pool("p", "10.6.24.1-10.6.24.60")
 			s.statefulSet("db", 3, template("db", pool, spread))
 			running := s.ready("db", 3)
-			s.loadHangingImage(bad.daemonSet, bad.path)
+			s.loadHangingImage(bad.imageOf, bad.path)
 			old := s.podsOf(bad.component)
 
 			_, err := s.cluster.Helm(s.ctx, "upgrade", cluster.Release, "charts/holdfast", "--namespace", cluster.Namespace, "--reset-then-reuse-values",
