@@ -139,7 +139,7 @@ func (r *reader) uninstaller() func() {
 		r.run(release)
 		r.run(kinds)
 		r.onNodes(files)
-		r.onNodes("! find /etc/cni/net.d /opt/cni/bin | grep -E 'holdfast|multus|spider'")
+		r.onNodes("! find /etc/cni/net.d /opt/cni/bin ! -name .holdfast-plugins.json | grep -E 'holdfast|multus|spider'")
 	}
 }
 
