@@ -1,6 +1,7 @@
 package kind
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,6 +58,7 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	r.types(install, "Without Helm")
 	r.run("kubectl -n kube-system get ds -o name | xargs -n1 kubectl -n kube-system rollout status --timeout 2m; kubectl apply -f examples/lan.yaml")
 	r.database()
+	r.annotatesPools()
 
 	r.next(readme, "Holdfast: static pod IPs on your own networks", "") // CI runs these.
 	r.next(tutorial, "On the demo's cluster", "")                       // The test in tutorial_test.go runs these.
@@ -128,6 +130,17 @@ func (r *reader) fromHostLocal() {
 	}
 	if found := r.types(another, "What the survey sees"); !strings.Contains(found, old+" by default/old") {
 		r.Errorf("the survey says: %s", found)
+	}
+}
+
+// annotatesPools uses pools of which the controller cannot tell what they are for.
+func (r *reader) annotatesPools() {
+	const pool = "---\n{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderIPPool, metadata: {name: %s}, spec: {subnet: %[2]s.0/24, ips: [%[2]s.5-%[2]s.20]}}\n"
+	r.write("pools.yaml", fmt.Sprintf(pool, "batch", "10.245.0")+fmt.Sprintf(pool, "shop", "10.66.30"))
+	r.run("kubectl apply -f pools.yaml")
+	r.types(only, "Pools of this network and of a LAN")
+	if routed := r.run(`kubectl get spiderippools batch shop -o 'jsonpath={.items[*].metadata.annotations.holdfast\.dev/routed}'`); routed != "true false" {
+		r.Errorf("the pools' annotations are %q", routed)
 	}
 }
 
