@@ -48,7 +48,7 @@ func (r Reader) ReadInputs(ctx context.Context, pod *corev1.Pod, cachedNode func
 	if err := r.Facts.Complete(ctx, &in.Facts, decoded); err != nil {
 		return nil, err
 	}
-	if name := decoded.Identity.Name; decoded.Identity.Sticky && len(validation.IsDNS1123Subdomain(name)) == 0 {
+	if name := decoded.Identity.Name; decoded.Inherits(in.Keeping) && len(validation.IsDNS1123Subdomain(name)) == 0 {
 		endpoint, err := r.Cluster.Kinds().Endpoints(pod.Namespace).Get(ctx, name, metav1.GetOptions{})
 		if err == nil {
 			in.Endpoint = endpoint

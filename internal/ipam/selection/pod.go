@@ -67,6 +67,11 @@ func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
 	return p
 }
 
+// Inherits reports whether the pod's agent looks for addresses that are kept for its name or virtual machine.
+func (p *Pod) Inherits(rules identity.AddressKeepingRules) bool {
+	return p.Identity.Sticky || rules.KeepsAddressesIfNameDoes(p.Object)
+}
+
 // decodePodNetworks decodes only the pod's virtual machine, secondary networks and IPAMClaims.
 func decodePodNetworks(pod *corev1.Pod) *Pod {
 	networks, err := parseNetworks(networksAnnotation, pod.Annotations[networksAnnotation], pod.Namespace)

@@ -245,6 +245,7 @@ func (s *situation) contradictionOfWebhook() string {
 		case s.kept == "" && s.failure == nil:
 			return "apply warns about a pod that starts"
 		case s.kept != "" || isAboutSize:
+		case isOnWrongNode && strings.Contains(text, "does not exist"): // Of two mistakes, apply names the one that no node mends.
 		case !strings.Contains(failure, text):
 			return "warning and event have two texts"
 		case !strings.Contains(answer, strings.Trim(string(quoted), `"`)):

@@ -87,10 +87,7 @@ func (a *InterfacePoolChoice) resumesWith(kept CurrentAddress) bool {
 
 // inherits reports whether an agent would look for the addresses that are kept for the pod.
 func (a *InterfacePoolChoice) inherits() bool {
-	if a.input == nil || a.Foreign {
-		return false
-	}
-	return a.input.Decoded.Identity.Sticky || a.keeping.KeepsAddressesIfNameDoes(a.input.Pod)
+	return a.input != nil && !a.Foreign && a.input.Decoded.Inherits(a.keeping)
 }
 
 // frees reports whether a kept address of the interface is released, because the pod declines it.

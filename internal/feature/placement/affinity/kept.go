@@ -25,7 +25,7 @@ type keptAddress struct {
 
 // keptAddresses returns the addresses that the pod inherits from its SpiderEndpoint.
 func (in *Inputs) keptAddresses(pod *selection.Pod) (kept []keptAddress) {
-	if in.Endpoint == nil || !pod.Identity.Sticky {
+	if in.Endpoint == nil || !pod.Inherits(in.Keeping) {
 		return nil
 	}
 	e, err := cluster.FromSpiderEndpoint(in.Endpoint)

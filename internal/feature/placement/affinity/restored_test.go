@@ -21,6 +21,8 @@ func TestRestoredPodGoesToTheRackOfItsEarlierAddress(t *testing.T) {
 		{"a restored pod before its endpoint", pools("rack-*") + hadInA, restored, "", "", "a1 a2 b1", "a1 a2"},
 		{"a restored pod that requires its address", pools("rack-*") + required + hadInA, restored, "", "", "a1 a2", ""},
 		{"an address of another pool", pools("rack-b") + hadInA, restored, "", "", "b1", ""},
+		{"a pod that a StatefulSet could adopt", pools("rack-*"), "labels: {app: db}", "backup", "StatefulSet", "a1 a2 b1", "a1 a2"},
+		{"a pod that no StatefulSet could adopt", pools("rack-*"), "", "backup", "StatefulSet", "a1 a2 b1", ""},
 		{"a copy of a pod", pools("rack-*") + hadInA, "", "", "", "a1 a2 b1", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
