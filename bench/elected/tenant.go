@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -78,12 +79,15 @@ func (l *lab) createSubnet(ctx context.Context, rack int) error {
 	return err
 }
 
-// poolInRack returns a pool for the nodes of a rack.
+// poolInRack returns a pool for the nodes of a rack, with the defaults that the webhook would add. Only the last
+// phase calls the webhook.
 func poolInRack(name string, rack int, first, last netip.Addr) *v2beta1.SpiderIPPool {
-	return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
-		Subnet: rackSubnet(rack), IPs: v2beta1.Ranges{fmt.Sprintf("%s-%s", first, last)},
+	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+		IPVersion: new(int64(4)), Subnet: rackSubnet(rack), IPs: v2beta1.Ranges{fmt.Sprintf("%s-%s", first, last)},
 		NodeAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{rackLabel: rackName(rack)}},
 	}}
+	pool.Labels = admission.DesiredPoolLabels(pool)
+	return pool
 }
 
 // create makes what the tenant and its administrator apply, and the nodes.
