@@ -284,7 +284,7 @@ load: ## copy the image into the cluster's nodes
 	@kind/load $(IMAGE)
 
 .PHONY: release vulnerabilities
-release: $(BIN)/helm $(if $(SIGN),$(BIN)/cosign) ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.5.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, SIGN=cosign.key, ARCH=amd64 for one platform, URL=where files will be downloaded from)
+release: $(BIN)/helm $(if $(SIGN),$(BIN)/cosign) ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.6.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, SIGN=cosign.key, ARCH=amd64 for one platform, URL=where files will be downloaded from)
 	@go -C tools build -o $(BIN)/release ./release
 	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)' -cosign $(BIN)/cosign -sign '$(SIGN)'
 

@@ -66,7 +66,7 @@ func TestLargestObjectsOfATenantStopNoDutyAndStayInNoCache(t *testing.T) {
 	servers.Prepare(t, server)
 	config := cluster.NewRESTConfig(server, "holdfast-test")
 	r := &scene{
-		T: t, config: config, tenant: "tenant", victim: "victim", settings: DefaultConfig(),
+		T: t, config: config, tenant: "tenant", victim: "victim", settings: daemon.DefaultConfig(),
 		kube: kubernetes.NewForConfigOrDie(config), store: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)),
 	}
 	r.writeCostlyObjects()
@@ -141,7 +141,7 @@ func measureCost(t *testing.T) (judge func()) {
 
 // startAllDuties starts a controller with subnets and DNS, and returns the handler of its webhook.
 func (r *scene) startAllDuties() <-chan http.Handler {
-	settings, webhook := DefaultConfig(), make(chan http.Handler, 1)
+	settings, webhook := daemon.DefaultConfig(), make(chan http.Handler, 1)
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
 	o := manager.Options{
 		Options:        daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history")},

@@ -106,12 +106,12 @@ type scene struct {
 	// tenant and victim are its namespaces.
 	tenant, victim string
 	// settings configure the agents that start from now on.
-	settings Config
+	settings daemon.Config
 }
 
 // newScene starts the controller on an API server that has the chart's rights.
 func newScene(t *testing.T, server *rest.Config) *scene {
-	r := &scene{T: t, config: server, tenant: "tenant", victim: "victim", settings: DefaultConfig()}
+	r := &scene{T: t, config: server, tenant: "tenant", victim: "victim", settings: daemon.DefaultConfig()}
 	r.settings.CoolDown.Duration = 100 * time.Millisecond
 	config := cluster.NewRESTConfig(server, "holdfast-test")
 	config.QPS = -1
@@ -120,7 +120,7 @@ func newScene(t *testing.T, server *rest.Config) *scene {
 	for _, name := range []string{r.tenant, r.victim} {
 		r.did(r.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
 	}
-	settings := DefaultConfig()
+	settings := daemon.DefaultConfig()
 	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
 	o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
 	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {

@@ -53,7 +53,7 @@ func (r release) settings(t *testing.T) settingsFile {
 func agentClaims(t *testing.T, c *chart) {
 	const (
 		dranet        = "dranet.enabled=true"
-		secureMetrics = "global.metricsAuthorization=true,spiderpoolAgent.prometheus=null"
+		secureMetrics = "global.metricsAuthorization=true"
 	)
 	claim(t, "StatefulSets can be treated as stateless", func(t *testing.T) {
 		equal(t, "enableStatefulSet", c.render(t, "ipam.enableStatefulSet=false").conf(t).EnableStatefulSet, new(false))
@@ -77,24 +77,20 @@ func agentClaims(t *testing.T, c *chart) {
 		absent(t, mentions(t, "system:auth-delegator"), c.render(t, "spiderpoolAgent.spareRights=false"), c.render(t, secureMetrics))
 	})
 	claim(t, "metrics can be kept to accounts that may get them", func(t *testing.T) {
-		r := c.render(t, secureMetrics)
-		ofAgent, ofController := r.container(t, agent, "agent"), r.container(t, controller, "controller")
+		r := c.render(t, secureMetrics, trustedNodes)
+		ofAgent, ofController := r.container(t, agent, "agent"), r.container(t, namedControllers, "controller")
 		hasFlag(t, ofAgent, "--metrics-address", ":5711")
 		hasFlag(t, ofController, "--metrics-address", ":5721")
 		equal(t, "the agent's ports", ofAgent.Ports, []corev1.ContainerPort{{Name: "http", ContainerPort: 5710}, {Name: "metrics", ContainerPort: 5711}})
 		equal(t, "the controller's ports", ofController.Ports, []corev1.ContainerPort{{Name: "http", ContainerPort: 5720}, {Name: "metrics", ContainerPort: 5721}})
 		equal(t, "roleRef.name", get[rbacv1.ClusterRoleBinding](t, r, "ClusterRoleBinding/holdfast-metrics").RoleRef.Name, "system:auth-delegator")
 	})
-	claim(t, "values without DRANET render nothing of it", func(t *testing.T) {
-		absent(t, mentions(t, "dranet"), c.render(t, "dranet=null"), c.render(t, dranet))
+	claim(t, "the default values render nothing of DRANET", func(t *testing.T) {
+		absent(t, mentions(t, "dranet"), c.render(t), c.render(t, dranet))
 	})
 	claim(t, "DRANET gets a socket", func(t *testing.T) {
 		r := c.render(t, dranet)
-		env := map[string]string{}
-		for _, variable := range r.container(t, agent, "agent").Env {
-			env[variable.Name] = variable.Value
-		}
-		equal(t, "HOLDFAST_DRANET_SOCKET", env["HOLDFAST_DRANET_SOCKET"], "/run/dranet/dranet.sock")
+		hasFlag(t, r.container(t, agent, "agent"), "--dranet-socket", "/run/dranet/dranet.sock")
 		equal(t, "the volume dranet", r.hostPath(t, agent, "dranet"), "/run/holdfast")
 	})
 	claim(t, "node-network can write sysctls only where Holdfast has set some", func(t *testing.T) {
@@ -105,7 +101,7 @@ func agentClaims(t *testing.T, c *chart) {
 		}
 		r := c.render(t, "spiderpoolAgent.tuneSysctlConfig=true")
 		equal(t, "the volume sysctls", r.hostPath(t, agent, "sysctls"), "/proc/sys/net")
-		equal(t, "the environment", r.container(t, agent, "node-network").Env, []corev1.EnvVar{{Name: "HOLDFAST_TUNE_SYSCTLS", Value: "true"}})
+		absent(t, mentions(t, "--tune-sysctls"), c.render(t), r)
 	})
 	claim(t, "the network of nodes can be left alone", func(t *testing.T) {
 		absent(t, mentions(t, "node-network"), c.render(t, "spiderpoolAgent.nodeNetwork.enabled=false"), c.render(t))

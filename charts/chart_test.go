@@ -53,6 +53,7 @@ const (
 		"clusterDefaultPool.ipv4Gateway=10.6.0.1,clusterDefaultPool.ipv4IPRanges={10.6.168.1-10.6.168.100}"
 	poolV6 = "clusterDefaultPool.installIPv6IPPool=true,clusterDefaultPool.ipv6Subnet=fd00:10:6::/64," +
 		"clusterDefaultPool.ipv6Gateway=fd00:10:6::1,clusterDefaultPool.ipv6IPRanges={fd00:10:6::100-fd00:10:6::1ff}"
+	trustedNodes = "spiderpoolController.nodeSelector.trusted=yes"
 	ownCNI       = "cni.install=true"
 	noMultus     = "multus.multusCNI.install=false"
 	thickMultus  = "multus.multusCNI.type=thick"

@@ -13,19 +13,13 @@ import (
 func controllerClaims(t *testing.T, c *chart) {
 	claim(t, "it has an account of its own", func(t *testing.T) {
 		users := where(c.render(t).pods(), func(pod corev1.PodSpec) bool { return pod.ServiceAccountName == "holdfast-controller" })
-		equal(t, "pods with the account holdfast-controller", users, []string{controller, loneController})
+		equal(t, "pods with the account holdfast-controller", users, []string{controller})
 	})
 	claim(t, "without a cluster to ask", func(t *testing.T) { schedulingClaims(t, c) })
 	claim(t, "it and the jobs can be kept to trusted nodes", func(t *testing.T) {
-		r := c.render(t, "--set-string=spiderpoolController.nodeSelector.trusted=yes")
+		r := c.render(t, trustedNodes)
 		trusted := where(r.pods(), func(pod corev1.PodSpec) bool { return pod.NodeSelector["trusted"] == "yes" })
-		equal(t, "pods with the nodeSelector", trusted, []string{controller, awaitJob, certificateJob})
-	})
-	claim(t, "values without it give it the defaults", func(t *testing.T) {
-		r := c.render(t, "spiderpoolController=null")
-		hasFlag(t, r.container(t, controller, "controller"), "--http-address", ":5720")
-		critical := where(r.pods(), func(pod corev1.PodSpec) bool { return pod.PriorityClassName == "system-cluster-critical" })
-		equal(t, "pods of the class system-cluster-critical", critical, []string{controller, loneController, awaitJob, certificateJob})
+		equal(t, "pods with the nodeSelector", trusted, []string{namedControllers, awaitJob, certificateJob})
 	})
 	claim(t, "it may read Cilium's ConfigMap elsewhere", func(t *testing.T) {
 		r := c.render(t, "global.ciliumConfigMap=cilium/conf")
@@ -67,7 +61,7 @@ func webhookClaims(t *testing.T, c *chart) {
 	claim(t, "the controller serves it", func(t *testing.T) {
 		r := c.render(t)
 		hasFlag(t, r.container(t, controller, "controller"), "--webhook-address", ":5722")
-		equal(t, "containers with --webhook-address", flags("--webhook-address")(r), []string{controller + "/controller", loneController + "/controller"})
+		equal(t, "containers with --webhook-address", flags("--webhook-address")(r), []string{controller + "/controller"})
 	})
 	claim(t, "API servers go on if it fails", func(t *testing.T) {
 		policies := map[string]*admissionv1.FailurePolicyType{}
@@ -111,12 +105,12 @@ func webhookClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "the node affinity of pods has a switch", func(t *testing.T) {
 		off := c.render(t, "spiderpoolController.podNodeAffinity.enabled=false")
-		absent(t, mentions(t, "affinity.holdfast.dev"), off, c.render(t, "spiderpoolController=null"))
+		absent(t, mentions(t, "affinity.holdfast.dev"), off, c.render(t))
 		absent(t, mentions(t, "podNodeAffinity: true"), off, c.render(t))
 	})
 	claim(t, "the controller may delete pods only if it replaces them", func(t *testing.T) {
 		for _, off := range []string{"spiderpoolController.podNodeAffinity.replacePods=false", "spiderpoolController.podNodeAffinity.enabled=false", "spiderpoolAgent.webhookPort=0"} {
-			absent(t, mentions(t, "holdfast-placement"), c.render(t, off), c.render(t, "spiderpoolController=null"))
+			absent(t, mentions(t, "holdfast-placement"), c.render(t, off), c.render(t))
 		}
 	})
 	claim(t, "port 0 leaves nothing of it", func(t *testing.T) {

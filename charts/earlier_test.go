@@ -56,20 +56,16 @@ func TestPodsFromBeforeAChangeOfAnyValueKeepWhatTheyUse(t *testing.T) {
 	}
 }
 
-func TestPodsOfEarlierReleasesKeepWhatTheyUseIfAnUpgradeTurnsFeaturesOff(t *testing.T) {
+func TestPodsOfTheLastReleaseKeepWhatTheyUseIfAnUpgradeTurnsFeaturesOff(t *testing.T) {
 	t.Parallel()
-	c := openChart(t)
-	for _, name := range compat.Since("a992b27") {
-		claim(t, name, func(t *testing.T) {
-			dir := t.TempDir()
-			unpack := exec.CommandContext(t.Context(), "sh", "-ec", `git -C .. archive "$0" charts/holdfast | tar -xC "$1"`, name, dir)
-			if said, err := unpack.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, said)
-			}
-			earlier := &chart{helm: c.helm, dir: filepath.Join(dir, "charts", "holdfast")}
-			equal(t, "what the thick Multus loses", earlier.render(t, thickMultus).losses(t, multus, c.render(t)), nil)
-		})
+	c, dir := openChart(t), t.TempDir()
+	unpack := exec.CommandContext(t.Context(), "sh", "-ec", `git -C .. archive "$0" charts/holdfast | tar -xC "$1"`, compat.Last(), dir)
+	if said, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, said)
 	}
+	last := &chart{helm: c.helm, dir: filepath.Join(dir, "charts", "holdfast")}
+	equal(t, "what the thick Multus loses", last.render(t, thickMultus).losses(t, multus, c.render(t)), nil)
+	equal(t, "what the agent loses", last.render(t).losses(t, agent, c.render(t)), nil)
 }
 
 // otherValues returns an argument of --set for each other choice that a value of the chart has, or for one example.

@@ -8,11 +8,6 @@ import (
 
 func flowClaims(t *testing.T, c *chart) {
 	const schema, level = "FlowSchema/holdfast", "PriorityLevelConfiguration/holdfast"
-	claim(t, "values without it give it the defaults", func(t *testing.T) {
-		r, defaults := c.render(t, "flowControl=null"), c.render(t)
-		equal(t, schema, get[flowcontrolv1.FlowSchema](t, r, schema), get[flowcontrolv1.FlowSchema](t, defaults, schema))
-		equal(t, level, get[flowcontrolv1.PriorityLevelConfiguration](t, r, level), get[flowcontrolv1.PriorityLevelConfiguration](t, defaults, level))
-	})
 	claim(t, "it has a switch", func(t *testing.T) {
 		absent(t, mentions(t, "flowcontrol"), c.render(t, "flowControl.enabled=false"), c.render(t))
 	})

@@ -49,7 +49,7 @@ func multusClaims(t *testing.T, c *chart) {
 		const binDir = "/host/opt/cni/bin"
 		isBinDir := func(m corev1.VolumeMount) bool { return m.Name == "cni-bin" && m.MountPath == binDir }
 		config := r.container(t, multus, "config")
-		equal(t, "variable of config", slices.Contains(config.Env, corev1.EnvVar{Name: "HOLDFAST_MESH_BIN_DIR", Value: binDir}), true)
+		hasFlag(t, config, "--mesh-bin-dir", binDir)
 		equal(t, "mount of config", slices.ContainsFunc(config.VolumeMounts, isBinDir), true)
 		equal(t, "mount of node-network", slices.ContainsFunc(r.container(t, agent, "node-network").VolumeMounts, isBinDir), true)
 	})
@@ -58,7 +58,7 @@ func multusClaims(t *testing.T, c *chart) {
 		equal(t, "DAC_OVERRIDE", slices.Contains(added, "DAC_OVERRIDE"), true)
 	})
 	claim(t, "it can be left out", func(t *testing.T) {
-		equal(t, "DaemonSets", c.render(t, noMultus).keys("DaemonSet/"), []string{agent, controller})
+		equal(t, "DaemonSets", c.render(t, noMultus).keys("DaemonSet/"), []string{agent})
 	})
 	claim(t, "its objects can be left out too", func(t *testing.T) {
 		// The controller reads networks for machines and for node affinity too.
@@ -103,8 +103,7 @@ func multusClaims(t *testing.T, c *chart) {
 			"multus.image.repository=registry.example/holdfast-multus,multus.image.tag=0.5.0@sha256:1": true,
 			"multus.multusCNI.image.digest=sha256:1":                                                   true, "multus.image.tag=v4.2.2": false, thickMultus: false,
 		} {
-			env := c.render(t, values).container(t, multus, "config").Env
-			equal(t, values, slices.ContainsFunc(env, func(v corev1.EnvVar) bool { return v.Name == "HOLDFAST_MULTUS_STATUS_BACKLOG" }), want)
+			equal(t, values, flag(c.render(t, values).container(t, multus, "config"), "--status-backlog") != nil, want)
 		}
 	})
 	claim(t, "the daemon finds the plugins and programs that the runtime finds", func(t *testing.T) {
@@ -131,7 +130,7 @@ func multusClaims(t *testing.T, c *chart) {
 		}
 	})
 	claim(t, "the reference plugins can be left out", func(t *testing.T) {
-		absent(t, mentions(t, "HOLDFAST_REFERENCE_PLUGINS"), c.render(t, "plugins.installCNI=false"), c.render(t, "plugins=null"))
+		absent(t, flags("--reference-plugins"), c.render(t, "plugins.installCNI=false"), c.render(t))
 	})
 	claim(t, "the thick plugin has the configuration of the thin one", func(t *testing.T) {
 		r := c.render(t, thickMultus, namedNetwork, shared)
@@ -268,8 +267,8 @@ func resourceClaims(t *testing.T, c *chart) {
 	claim(t, "the SpiderCoordinator can be left out", func(t *testing.T) {
 		absent(t, objects("SpiderCoordinator/"), c.render(t, "coordinator.enabled=false"), c.render(t))
 	})
-	claim(t, "values without a SpiderCoordinator give it the defaults", func(t *testing.T) {
-		equal(t, "spec", c.render(t, "coordinator=null").coordinator(t), v2beta1.CoordinatorSpec{
+	claim(t, "the SpiderCoordinator has defaults", func(t *testing.T) {
+		equal(t, "spec", c.render(t).coordinator(t), v2beta1.CoordinatorSpec{
 			Mode: "auto", PodCIDRType: "auto", TunePodRoutes: new(true), HijackCIDR: []string{"169.254.0.0/16"}, VethMTU: new(int64(1500)),
 		})
 	})

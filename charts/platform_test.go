@@ -31,7 +31,7 @@ func platformClaims(t *testing.T, c *chart) {
 			security := pod.SecurityContext
 			return security != nil && security.SELinuxOptions != nil && security.SELinuxOptions.Type == "spc_t"
 		})
-		equal(t, "pods of the type spc_t", unconfined, []string{agent, controller, multus, loneController})
+		equal(t, "pods of the type spc_t", unconfined, []string{agent, multus, controller})
 	})
 	claim(t, "K3s without its flannel has the usual directories, and the pod CIDRs of its plugin", func(t *testing.T) {
 		r := c.render(t, "platform=k3s-no-flannel")
@@ -49,7 +49,7 @@ func platformClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "OpenShift has its own Multus and admits the pods", func(t *testing.T) {
 		r := c.render(t, "platform=openshift")
-		equal(t, "DaemonSets", r.keys("DaemonSet/"), []string{agent, controller})
+		equal(t, "DaemonSets", r.keys("DaemonSet/"), []string{agent})
 		equal(t, "roleRef.name", get[rbacv1.RoleBinding](t, r, "RoleBinding/holdfast-scc").RoleRef.Name, "system:openshift:scc:privileged")
 		hasCNIDirectories(t, r, agent, "/var/lib/cni/bin", "/etc/kubernetes/cni/net.d")
 		assumesPodNetwork(t, r, "10.128.0.0/14")

@@ -53,9 +53,8 @@ func privilegeClaims(t *testing.T, c *chart) {
 		}
 		absent(t, listing, least, c.render(t, thickMultus, values))
 		absent(t, objects("ClusterRoleBinding/holdfast-metrics"), least, c.render(t))
-		for want, r := range map[string]release{"false": least, "true": c.render(t, "spiderpoolController.noNetworkEvents=null")} {
-			variable := corev1.EnvVar{Name: "HOLDFAST_EXPLAIN_REFUSALS", Value: want}
-			equal(t, "the controller is told "+want, slices.Contains(r.container(t, controller, "controller").Env, variable), true)
+		for want, r := range map[string]release{"false": least, "true": c.render(t)} {
+			hasFlag(t, r.container(t, controller, "controller"), "--explain-refusals", want)
 		}
 		equal(t, "the settings of networks", least.settings(t), c.render(t, "multus.pluginNamespaces={kube-system}", "multus.sharedNamespaces={kube-system}").settings(t))
 	})
@@ -73,8 +72,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 		equal(t, "capabilities", got, map[string]*corev1.Capabilities{
 			agent + "/agent":                        only(),
 			controller + "/controller":              only(),
-			loneController + "/controller":          only(),
-			loneController + "/ports":               only(),
+			controller + "/ports":                   only(),
 			awaitJob + "/await-agents":              only(),
 			certificateJob + "/webhook-certificate": only(),
 			// This container restores the network of the node and of its pods.

@@ -30,12 +30,12 @@ import (
 // These objects have pods.
 const (
 	agent          = "DaemonSet/holdfast"
-	controller     = "DaemonSet/holdfast-controller"
+	controller     = "Deployment/holdfast-controller"
 	multus         = "DaemonSet/holdfast-multus"
 	awaitJob       = "Job/holdfast-await-agents"
 	certificateJob = "Job/holdfast-webhook-certificate"
-	// loneController exists only if the values name no nodes for the controller.
-	loneController = "Deployment/holdfast-controller"
+	// namedControllers takes the place of controller if the values name nodes for it.
+	namedControllers = "DaemonSet/holdfast-controller"
 )
 
 // A release has the rendered objects by kind and name, such as DaemonSet/holdfast. The name of a

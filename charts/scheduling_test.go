@@ -72,21 +72,19 @@ func schedulingClaims(t *testing.T, c *chart) {
 		"they start on a node that waits for them": {[]*corev1.Node{linuxNode("new", corev1.TaintNodeNotReady, "holdfast.dev/agent-not-ready")}, "new"},
 	} {
 		claim(t, name, func(t *testing.T) {
-			for _, r := range []release{c.render(t), c.render(t, "spiderpoolController=null")} {
-				for _, key := range []string{loneController, awaitJob, certificateJob} {
-					equal(t, "nodes of "+key, bestNodes(t, r.pod(t, key), cluster.nodes...), []string{cluster.want})
-				}
+			for _, key := range []string{controller, awaitJob, certificateJob} {
+				equal(t, "nodes of "+key, bestNodes(t, c.render(t).pod(t, key), cluster.nodes...), []string{cluster.want})
 			}
 		})
 	}
 	claim(t, "one pod has the controller's rights", func(t *testing.T) {
 		r := c.render(t)
-		equal(t, "replicas", get[appsv1.Deployment](t, r, loneController).Spec.Replicas, new(int32(1)))
-		equal(t, "nodes of "+controller, bestNodes(t, r.pod(t, controller), worker, controlPlane), nil)
+		equal(t, "replicas", get[appsv1.Deployment](t, r, controller).Spec.Replicas, new(int32(1)))
+		equal(t, "there is a DaemonSet", slices.Contains(r.keys(""), namedControllers), false)
 	})
 	claim(t, "the controller leaves a node that goes down", func(t *testing.T) {
 		var seconds []*int64
-		for _, toleration := range c.render(t).pod(t, loneController).Tolerations {
+		for _, toleration := range c.render(t).pod(t, controller).Tolerations {
 			if toleration.ToleratesTaint(klog.Background(), &corev1.Taint{Key: corev1.TaintNodeUnreachable, Effect: corev1.TaintEffectNoExecute}, false) {
 				seconds = append(seconds, toleration.TolerationSeconds)
 			}
@@ -95,25 +93,25 @@ func schedulingClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "a new pod can follow the old one on its node", func(t *testing.T) {
 		r := c.render(t)
-		equal(t, "maxSurge", get[appsv1.Deployment](t, r, loneController).Spec.Strategy.RollingUpdate.MaxSurge, new(intstr.FromInt32(0)))
-		equal(t, "ports that the scheduler reserves", r.container(t, loneController, "controller").Ports, nil)
+		equal(t, "maxSurge", get[appsv1.Deployment](t, r, controller).Spec.Strategy.RollingUpdate.MaxSurge, new(intstr.FromInt32(0)))
+		equal(t, "ports that the scheduler reserves", r.container(t, controller, "controller").Ports, nil)
 	})
 	claim(t, "probes, Prometheus and the webhook's Service find the pod", func(t *testing.T) {
 		r := c.render(t, "global.metricsAuthorization=true,spiderpoolController.httpPort=5730")
-		container := r.container(t, loneController, "controller")
+		container := r.container(t, controller, "controller")
 		equal(t, "the port of the liveness probe", container.LivenessProbe.HTTPGet.Port, intstr.FromInt32(5730))
 		equal(t, "the port of the readiness probe", container.ReadinessProbe.HTTPGet.Port, intstr.FromInt32(5730))
-		equal(t, "named ports", r.container(t, loneController, "ports").Ports, r.container(t, controller, "controller").Ports)
+		equal(t, "named ports", r.container(t, controller, "ports").Ports, []corev1.ContainerPort{{Name: "http", ContainerPort: 5730}, {Name: "metrics", ContainerPort: 5721}})
 		selector := labels.SelectorFromSet(get[corev1.Service](t, r, "Service/holdfast-webhook").Spec.Selector)
-		equal(t, "the Service selects it", selector.Matches(labels.Set(get[appsv1.Deployment](t, r, loneController).Spec.Template.Labels)), true)
+		equal(t, "the Service selects it", selector.Matches(labels.Set(get[appsv1.Deployment](t, r, controller).Spec.Template.Labels)), true)
 	})
 	claim(t, "a toleration with a key stays", func(t *testing.T) {
-		pod := c.render(t, `--set-json=spiderpoolController.tolerations=[{"key":"own","operator":"Exists"},{"operator":"Exists"}]`).pod(t, loneController)
+		pod := c.render(t, `--set-json=spiderpoolController.tolerations=[{"key":"own","operator":"Exists"},{"operator":"Exists"}]`).pod(t, controller)
 		equal(t, "nodes", bestNodes(t, pod, linuxNode("own", "own"), linuxNode("other", "other")), []string{"own"})
 	})
 	claim(t, "each node that the values name has a controller", func(t *testing.T) {
 		r := c.render(t, `--set-json=spiderpoolController.nodeSelector={"`+controlPlaneRole+`":""}`)
-		equal(t, "nodes", bestNodes(t, r.pod(t, controller), worker, controlPlane, down), []string{"control-plane", "down"})
-		equal(t, "there is a Deployment", slices.Contains(r.keys(""), loneController), false)
+		equal(t, "nodes", bestNodes(t, r.pod(t, namedControllers), worker, controlPlane, down), []string{"control-plane", "down"})
+		equal(t, "there is a Deployment", slices.Contains(r.keys(""), controller), false)
 	})
 }

@@ -1,9 +1,6 @@
 package charts_test
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -11,7 +8,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 const (
@@ -39,16 +35,6 @@ func rolesThatMay(verb, group, resource string) lookup {
 func subnetClaims(t *testing.T, c *chart) {
 	claim(t, "rights", func(t *testing.T) { subnetRightsClaims(t, c) })
 	claim(t, "default subnets", func(t *testing.T) { defaultSubnetClaims(t, c) })
-	for _, name := range compat.All() {
-		claim(t, "the values of release "+name+" give the defaults", func(t *testing.T) { reusesValues(t, c, name) })
-	}
-	claim(t, "earlier agents find their settings unchanged", func(t *testing.T) {
-		on, off := c.render(t), c.render(t, noSubnets)
-		for _, name := range []string{"conf.yml", "settings.yml"} {
-			settings := file[map[string]any](t, on, agentConfig, name)
-			equal(t, name, settings, file[map[string]any](t, off, agentConfig, name))
-		}
-	})
 	claim(t, "an empty list of owners leaves the built-in kinds", func(t *testing.T) {
 		settings := c.render(t, "--set-json=ipam.spiderSubnet.autoPool.owners=[]").subnetSettings(t)
 		equal(t, "kinds", settings.Kinds(), new(application.Settings).Kinds())
@@ -105,21 +91,4 @@ func defaultSubnetClaims(t *testing.T, c *chart) {
 			absent(t, subnets, c.render(t, values), c.render(t, defaultSubnets))
 		}
 	})
-}
-
-// reusesValues renders the chart as `helm upgrade --reuse-values` does: the defaults of an earlier release take
-// the place of the chart's own.
-func reusesValues(t *testing.T, c *chart, name string) {
-	values, err := exec.CommandContext(t.Context(), "git", "show", name+":charts/holdfast/values.yaml").Output()
-	if err != nil {
-		t.Fatalf("read the values of release %s: %v. A shallow checkout needs git fetch --unshallow", name, err)
-	}
-	reused := openChart(t)
-	if err := os.WriteFile(filepath.Join(reused.dir, "values.yaml"), values, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	equal(t, "subnets.yml", reused.render(t, "--is-upgrade", poolV4).subnetSettings(t), c.render(t).subnetSettings(t))
-	if off := reused.render(t, "--is-upgrade", noSubnets, noAutomaticPools).subnetSettings(t); off.EnableSubnets {
-		t.Errorf("%s has no effect", noSubnets)
-	}
 }

@@ -62,11 +62,8 @@ func upgradeClaims(t *testing.T, c *chart) {
 		equal(t, "the thick Multus", get[appsv1.DaemonSet](t, c.render(t, thickMultus), multus).Spec.UpdateStrategy.RollingUpdate.MaxUnavailable, &two)
 	})
 	claim(t, "the limit for agents is not that of the controllers", func(t *testing.T) {
-		set := get[appsv1.DaemonSet](t, c.render(t, "spiderpoolAgent.maxUnavailable=3"), controller)
+		set := get[appsv1.DaemonSet](t, c.render(t, "spiderpoolAgent.maxUnavailable=3", trustedNodes), namedControllers)
 		equal(t, "maxUnavailable", set.Spec.UpdateStrategy.RollingUpdate.MaxUnavailable.String(), "51%")
-	})
-	claim(t, "the values of an earlier release keep their share", func(t *testing.T) {
-		replacesAtOnce(t, c.render(t, "spiderpoolAgent.maxUnavailable=51%", "spiderpoolAgent.updateStrategy=null", "plugins=null", "multus.multusCNI.daemon=null"), intstr.FromString("51%"))
 	})
 	claim(t, "OnDelete leaves agents and Multus to the administrator", func(t *testing.T) {
 		byHand := daemonSets(func(spec appsv1.DaemonSetSpec) bool {

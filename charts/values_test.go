@@ -13,8 +13,8 @@ func valueClaims(t *testing.T, c *chart) {
 		mirror   = "global.imageRegistryOverride=registry.example/mirror"
 		ownImage = "image.repository=registry.example:5000/own"
 	)
-	all := []string{agent, controller, multus}
-	claim(t, "the defaults install agents, the controller and Multus", func(t *testing.T) {
+	all := []string{agent, multus}
+	claim(t, "the defaults install agents and Multus", func(t *testing.T) {
 		equal(t, "DaemonSets", c.render(t).keys("DaemonSet/"), all)
 	})
 	claim(t, "as a part of another chart it accepts the global values of others", func(t *testing.T) {
@@ -53,8 +53,7 @@ func valueClaims(t *testing.T, c *chart) {
 			agent + "/agent":                        own,
 			agent + "/node-network":                 own,
 			controller + "/controller":              own,
-			loneController + "/controller":          own,
-			loneController + "/ports":               own,
+			controller + "/ports":                   own,
 			multus + "/multus":                      "registry.example/mirror/k8snetworkplumbingwg/multus-cni",
 			multus + "/config":                      own,
 			awaitJob + "/await-agents":              own,

@@ -87,13 +87,12 @@ type AddRequest struct {
 	Attachment
 	// Network is the "name" of the network configuration. A GCRequest refers to the network by this name.
 	Network string `json:"network"`
-	// Plugin is the main plugin, such as macvlan. Plugins of earlier releases leave it empty.
+	// Plugin is the main plugin, such as macvlan.
 	Plugin string `json:"plugin,omitempty"`
 	// IsGateway is set if the main plugin, bridge, gives the node the address of the pool's gateway.
 	IsGateway bool `json:"isGateway,omitempty"`
 	// Link names the node's interface or bridge to which the configuration attaches the pod. A VLAN ID
-	// follows after a dot, as in ens192.120. Link is empty if the configuration has no master and no bridge,
-	// and in requests from plugins of earlier releases.
+	// follows after a dot, as in ens192.120. Link is empty if the configuration has no master and no bridge.
 	Link string `json:"link,omitempty"`
 	// Netns is CNI_NETNS, the path of the sandbox's network namespace.
 	Netns string `json:"netns,omitempty"`
@@ -114,7 +113,7 @@ type AddRequest struct {
 	// gets exactly these addresses, or the ADD fails with the reason.
 	Chosen []netip.Addr `json:"chosen,omitempty"`
 	// Ranges lists the ranges that a former IPAM has left in the network's "ipam". The agent answers only with
-	// addresses that they allow. Agents of earlier releases ignore them, so the plugin checks the answer too.
+	// addresses that they allow.
 	Ranges ipamkeys.Ranges `json:"ranges,omitempty"`
 	// Routes lists the destinations in the network's "routes" that compete with another interface's default route. The
 	// plugin adds these routes itself, and the agent only warns about them.
@@ -204,7 +203,7 @@ type DelRequest struct {
 	Attachment
 	// Master is the node's interface that the main plugin needs, and Network is the "name" of its configuration. A
 	// main plugin that lacks its master fails before it calls the IPAM, so only the DEL tells the agent of it. Both
-	// are empty if the network has no master or creates it, and in requests from plugins of earlier releases.
+	// are empty if the network has no master or creates it.
 	Master  string `json:"master,omitempty"`
 	Network string `json:"network,omitempty"`
 }
@@ -255,7 +254,7 @@ type Status struct {
 	// Version is the agent's version.
 	Version string `json:"version"`
 	// LinkDetection is the setting enableLinkDetection, for a plugin that checks a link without requesting
-	// addresses. Agents of earlier releases leave it false.
+	// addresses.
 	LinkDetection bool `json:"enableLinkDetection,omitempty"`
 }
 

@@ -117,8 +117,8 @@ func (s *formerSection) applyTo(answer *AddResult) error {
 	return nil
 }
 
-// explainStaticAddressError adds the key "addresses" to an error of the agent about one of its addresses. An
-// agent of an earlier release takes these addresses for a request of the runtime.
+// explainStaticAddressError adds the key "addresses" to an error of the agent about one of its addresses. The
+// agent takes these addresses for a request of the runtime.
 func (s *formerSection) explainStaticAddressError(err error) error {
 	agentErr, ok := errors.AsType[*Error](err)
 	if !ok || !slices.ContainsFunc(s.ranges.Static(), func(addr netip.Addr) bool { return strings.Contains(agentErr.Error(), addr.String()) }) {

@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ crds/ internal/install/ internal/testing/compat/
-//scenario:takes 26m
+//scenario:takes 9m
 
 package e2e
 
@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
-// installRelease puts an earlier release in the place of this one. The records of addresses stay.
+// installRelease puts the last release in the place of this one. The records of addresses stay.
 func (s *scenario) installRelease(release string, values ...string) {
 	s.Helper()
 	dir := s.TempDir()
@@ -91,23 +91,14 @@ func (o *turnover) count(pods []corev1.Pod) {
 }
 
 func TestUpgradeFromTheLastReleaseAndARollbackChangeNoAddress(t *testing.T) {
-	releases := compat.All()
-	last := releases[len(releases)-1]
+	last := compat.Last()
 	t.Run("default", func(t *testing.T) { upgradesAndRollsBack(t, last) })
 	t.Run("thick", func(t *testing.T) { upgradesAndRollsBack(t, last, thick) })
 }
 
-func TestUpgradesFromEarlierReleasesAndRollbacksChangeNoAddress(t *testing.T) {
-	releases := compat.All()
-	for _, release := range releases[:len(releases)-1] {
-		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
-	}
-}
-
 func upgradesAndRollsBack(t *testing.T, release string, values ...string) {
 	s := begin(t, fmt.Sprint("release-", strings.ReplaceAll(release, ".", "-"), "-", len(values)))
-	// Multus does not repeat a DEL that has failed while an agent was replaced. The first release has not
-	// recorded the sandbox's network namespace, so the next agent releases the address after 90 s.
+	// The last release's Multus does not repeat a DEL that has failed while an agent was replaced.
 	s.grace = 2 * time.Minute
 	s.installRelease(release, values...)
 	kind := s.multusKind()
@@ -129,17 +120,11 @@ func upgradesAndRollsBack(t *testing.T, release string, values ...string) {
 
 	// These values name today's images, and no kind of Multus.
 	toThis := []string{"upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values", "--values=e2e/values.yaml", "--wait"}
-	// Multus' DaemonSet of a992b27 surges and has minReadySeconds. Kubernetes then sometimes leaves an old pod
-	// beside a ready one until its next event, and Helm would wait in vain.
-	back := []string{"rollback", cluster.Release, "1", fmt.Sprintf("--wait=%t", release != "a992b27")}
+	back := []string{"rollback", cluster.Release, "1", "--wait"}
 	steps := [][]string{toThis, back, toThis}
 	began := time.Now()
 	for _, step := range steps {
 		s.helm(step...)
-		if step[0] == "rollback" { // the first release does not have Helm wait for all agents
-			_, err := s.cluster.Kubectl(s.ctx, "", "--namespace", cluster.Namespace, "rollout", "status", "daemonset/holdfast", "--timeout=5m")
-			s.must(err)
-		}
 		s.agentsServe("")
 		if now := s.multusKind(); now != kind {
 			t.Errorf("helm %s has changed Multus from %s to %s", step[0], kind, now)

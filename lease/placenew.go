@@ -88,8 +88,8 @@ func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) er
 
 // replaceIPAMClaimPin replaces the pin of the request's IPAMClaim ([Request.HeldFor]) by a pin of its pod name or
 // virtual machine, and reports whether it did. One update does both, so that no pod which waits for the same
-// address can pin it in between. The result is false if the address has no such pin, or if the update is refused,
-// as by the admission policy of an earlier release. The update is not batched, so a refusal fails no other change.
+// address can pin it in between. The result is false if the address has no such pin, or if the update is refused.
+// The update is not batched, so a refusal fails no other change.
 func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip.Addr) (replaced bool, err error) {
 	if r.HeldFor.Holder().Kind != HolderIPAMClaim {
 		return false, nil

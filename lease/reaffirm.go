@@ -75,8 +75,8 @@ func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err e
 	return changed, err
 }
 
-// updateTowardsEntry makes one update of a repair. It is not batched with other changes, because it may fail them
-// all: the admission policies of an earlier release reject a change of the interface in a pin.
+// updateTowardsEntry makes one update of a repair. It is not batched with other changes, because a refusal
+// would fail them all.
 func (l *Lessee) updateTowardsEntry(ctx context.Context, e *Entry) (changed bool, err error) {
 	b, err := l.blocks.read(ctx, BlockOf(e.Addr))
 	if err != nil {

@@ -28,11 +28,13 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	holdfast "github.com/holdfast-ipam/holdfast/agent"
+	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -166,21 +168,19 @@ func newCluster(t *testing.T) *cluster {
 		t.Fatal(err)
 	}
 	c.metrics = apitest.FreeAddress(t)
-	options := holdfast.Options{
-		Role: holdfast.RoleNode, NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test",
-		Socket: socketPath(t), Journal: filepath.Join(t.TempDir(), "journal.db"), HTTPAddress: c.metrics,
+	options := agentnode.Options{
+		Options: daemon.Options{NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test", HTTPAddress: c.metrics},
+		Socket:  socketPath(t), Journal: filepath.Join(t.TempDir(), "journal.db"),
 	}
-	conf := holdfast.DefaultConfig()
+	conf := daemon.DefaultConfig()
 	conf.EnableIPConflictDetection, conf.EnableGatewayDetection = true, true
-	conf.CoolDown = holdfast.Duration{Duration: time.Second}
+	conf.CoolDown = daemon.Duration{Duration: time.Second}
 	ctx, cancel := context.WithCancel(t.Context())
-	controller := holdfast.Options{Role: holdfast.RoleCluster, Namespace: "kube-system", PodName: "holdfast-controller", Journal: options.Journal}
+	controller := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "holdfast-controller", History: filepath.Join(t.TempDir(), "history")}}
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	var programs errgroup.Group
-	for _, o := range []holdfast.Options{options, controller} {
-		programs.Go(func() error {
-			return holdfast.Run(ctx, c.config, o, conf, slog.New(slog.NewTextHandler(t.Output(), nil)))
-		})
-	}
+	programs.Go(func() error { return agentnode.Run(ctx, c.config, options, conf, log) })
+	programs.Go(func() error { return manager.Run(ctx, c.config, controller, conf, log) })
 	t.Cleanup(func() {
 		cancel()
 		if err := programs.Wait(); err != nil {

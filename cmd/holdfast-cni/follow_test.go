@@ -108,47 +108,41 @@ func TestRunningPodsLoseNothingWhileTheSettingsAreNotKnown(t *testing.T) {
 // A process in the pod may give the pod any address, and rules as if the coordinator had made them.
 func TestPodGetsNoAddressByItsOwnWord(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		campus := newCampus(t, services)
-		p := campus.pod(t, "b5", "", "")
-		before := state(t, campus.node.Namespace)
-		// An unused address of the pod's own subnet would get a route after a probe.
-		p.Run(t, "ip", "addr", "add", "192.0.2.9/32", "dev", "eth0")
-		p.Run(t, "ip", "rule", "add", "from", "192.0.2.9", "lookup", "99", "pref", "1100", "protocol", "72")
-		forget(campus.node)
+	campus := newCampus(t, services)
+	p := campus.pod(t, "b5", "", "")
+	before := state(t, campus.node.Namespace)
+	// An unused address of the pod's own subnet would get a route after a probe.
+	p.Run(t, "ip", "addr", "add", "192.0.2.9/32", "dev", "eth0")
+	p.Run(t, "ip", "rule", "add", "from", "192.0.2.9", "lookup", "99", "pref", "1100", "protocol", "72")
+	campus.node.Run(t, "ip", "route", "flush", "table", "500")
+	campus.node.upkeep(t, p)
+	for range 2 {
+		mustBecome(t, campus.node.Namespace, before)
 		campus.node.Run(t, "ip", "route", "flush", "table", "500")
-		campus.node.upkeep(t, p)
-		for range 2 {
-			mustBecome(t, campus.node.Namespace, before)
-			campus.node.Run(t, "ip", "route", "flush", "table", "500")
-		}
-	})
+	}
 }
 
 // A pod may be a router or a client of a VPN.
 func TestRoutesOfProcessesInAPodStay(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		campus := newCampus(t, services)
-		p := campus.pod(t, "b6", "", "")
-		p.Run(t, "ip", "link", "add", "tun0", "type", "veth", "peer", "tun1")
-		p.Run(t, "ip", "link", "set", "tun1", "up")
-		p.Run(t, "ip", "link", "set", "tun0", "up")
-		p.Run(t, "ip", "route", "replace", "default", "dev", "tun0")
-		p.Run(t, "ip", "route", "add", "10.6.0.250", "dev", "tun0")
-		p.Run(t, "ip", "route", "replace", "10.96.0.0/12", "dev", "tun0")
-		forget(campus.node)
-		campus.node.upkeep(t, p)
-		campus.node.Up(t, "eth0", at(lan4, 250), at(lan4, 251)) // the pod's process has a route to the first
-		serve(t, campus.node.Namespace, at(lan4, 251))
-		mustReach(t, "the pod to a new address of its node", p.Namespace, on(at(lan4, 251).Addr()))
-		routes := p.Run(t, "ip", "route", "show")
-		for _, route := range []string{"default dev tun0", "10.6.0.250 dev tun0", "10.96.0.0/12 dev tun0"} {
-			if !strings.Contains(routes, route) {
-				t.Errorf("the pod has lost its route %s:\n%s", route, routes)
-			}
+	campus := newCampus(t, services)
+	p := campus.pod(t, "b6", "", "")
+	p.Run(t, "ip", "link", "add", "tun0", "type", "veth", "peer", "tun1")
+	p.Run(t, "ip", "link", "set", "tun1", "up")
+	p.Run(t, "ip", "link", "set", "tun0", "up")
+	p.Run(t, "ip", "route", "replace", "default", "dev", "tun0")
+	p.Run(t, "ip", "route", "add", "10.6.0.250", "dev", "tun0")
+	p.Run(t, "ip", "route", "replace", "10.96.0.0/12", "dev", "tun0")
+	campus.node.upkeep(t, p)
+	campus.node.Up(t, "eth0", at(lan4, 250), at(lan4, 251)) // the pod's process has a route to the first
+	serve(t, campus.node.Namespace, at(lan4, 251))
+	mustReach(t, "the pod to a new address of its node", p.Namespace, on(at(lan4, 251).Addr()))
+	routes := p.Run(t, "ip", "route", "show")
+	for _, route := range []string{"default dev tun0", "10.6.0.250 dev tun0", "10.96.0.0/12 dev tun0"} {
+		if !strings.Contains(routes, route) {
+			t.Errorf("the pod has lost its route %s:\n%s", route, routes)
 		}
-	})
+	}
 }
 
 // A request may be missing a part after a crash, or be of a later release.
@@ -205,17 +199,14 @@ func (m *machine) agentBeside(t *testing.T, answer string, n byte) string {
 
 func TestPodWithoutRoutesToServicesIsReportedAndMended(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		node := newMachine(t, nettest.NewSwitch(t), services, nets{lan4, lan6}.at(11)...)
-		p := node.pod(t, "bb")
-		node.startWithoutCoordinator(t, p, 101)
-		u := node.ignorant(t, p)
-		u.mustReport(t, "that a pod waits", func(r nodenet.ProblemReport) bool { return r.WaitsForCIDRs })
-		forget(node)
-		u.changes <- nodenet.DesiredStateChange{Cluster: node.present(t)}
-		mustCheck(t, p, "eth0")
-		u.mustReport(t, "that no pod waits", func(r nodenet.ProblemReport) bool { return !r.WaitsForCIDRs })
-	})
+	node := newMachine(t, nettest.NewSwitch(t), services, nets{lan4, lan6}.at(11)...)
+	p := node.pod(t, "bb")
+	node.startWithoutCoordinator(t, p, 101)
+	u := node.ignorant(t, p)
+	u.mustReport(t, "that a pod waits", func(r nodenet.ProblemReport) bool { return r.WaitsForCIDRs })
+	u.changes <- nodenet.DesiredStateChange{Cluster: node.present(t)}
+	mustCheck(t, p, "eth0")
+	u.mustReport(t, "that no pod waits", func(r nodenet.ProblemReport) bool { return !r.WaitsForCIDRs })
 }
 
 // The SpiderCoordinator is deleted and comes back unchanged, so the agent has nothing new to send.

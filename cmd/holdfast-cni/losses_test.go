@@ -153,9 +153,9 @@ func TestForwardingOfIPv6IsNotDemandedInAClusterWithOnlyIPv4(t *testing.T) {
 }
 
 func TestTunedFilterIsSetAgain(t *testing.T) {
-	t.Setenv(tuneSysctlsVariable, "true")
+	t.Parallel()
 	node := newMachine(t, nettest.NewSwitch(t), services, at(lan4, 11))
-	node.upkeep(t).mustName(t, "set net.ipv4.conf.all.rp_filter=2 again")
+	node.ignorantWithFlags(t, []string{"--tune-sysctls"}).mustName(t, "set net.ipv4.conf.all.rp_filter=2 again")
 	if value := node.Get(t, "ipv4/conf/all/rp_filter"); value != "2" {
 		t.Errorf("rp_filter is %s, want 2", value)
 	}

@@ -197,18 +197,14 @@ func TestPodsAreReachedBesideEachNetworkPluginWithAStrictFilter(t *testing.T) {
 	}
 }
 
-// Earlier releases routed to the bridge's port alone.
 func TestRunningPodBehindABridgeIsMended(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		h := newNeighbourhood(t, likeFlannel, false)
-		node, p := h.nodes[0], h.start(t, 0, "eth0+net1", 101)
-		addr := h.underlay.at(101)[0].Addr()
-		node.Run(t, "ip", "route", "replace", addr.String(), "dev", "veth00000065", "table", "500", "proto", "72")
-		forget(node)
-		node.upkeep(t, p.pod)
-		mustReach(t, "the node to net1", node.Namespace, on(addr))
-	})
+	h := newNeighbourhood(t, likeFlannel, false)
+	node, p := h.nodes[0], h.start(t, 0, "eth0+net1", 101)
+	addr := h.underlay.at(101)[0].Addr()
+	node.Run(t, "ip", "route", "replace", addr.String(), "dev", "veth00000065", "table", "500", "proto", "72")
+	node.upkeep(t, p.pod)
+	mustReach(t, "the node to net1", node.Namespace, on(addr))
 }
 
 // A route that outlived its pod would keep the node from the address when another node has it.

@@ -21,14 +21,8 @@ import (
 // client would need several times as much memory on every node.
 const nodeNetworkCommand = "node-network"
 
-// The chart passes these settings as a mount and as an environment variable, because an image of an earlier
-// release would refuse a flag.
-const (
-	// hostProcDir has the node's /proc/sys/net as sys/net. The container's own /proc/sys is read-only.
-	hostProcDir = "/host/proc"
-	// tuneSysctlsVariable is "true" with spiderpoolAgent.tuneSysctlConfig.
-	tuneSysctlsVariable = "HOLDFAST_TUNE_SYSCTLS"
-)
+// hostProcDir has the node's /proc/sys/net as sys/net, if the chart mounts it. The container's own /proc/sys is read-only.
+const hostProcDir = "/host/proc"
 
 // runNodeNetwork runs the node-network subcommand until SIGINT or SIGTERM, and returns the exit code.
 func runNodeNetwork(args []string) int {
@@ -38,12 +32,13 @@ func runNodeNetwork(args []string) int {
 	f.StringVar(&o.NetnsDir, "netns-dir", "/var/run/netns", "`directory` of the runtime's network namespaces, with the mounts of the node")
 	f.StringVar(&o.RequestsDir, "requests-dir", coordinator.RequestsDir(cni.DefaultSocket), "`directory` in which the plugin coordinator leaves its requests, beside the agent's socket")
 	f.StringVar(&o.ConfDir, "conf-dir", "/host/etc/cni/net.d", "`directory` of the node's network configurations")
+	f.BoolVar(&o.TuneSysctls, "tune-sysctls", false, "keep the kernel settings that holdfast tune-node makes")
 	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
 		return 0
 	} else if err != nil {
 		return 2
 	}
-	o.ProcDir, o.TuneSysctls = "/proc", os.Getenv(tuneSysctlsVariable) == "true"
+	o.ProcDir = "/proc"
 	if _, err := os.Stat(hostProcDir + "/sys/net"); err == nil {
 		o.ProcDir = hostProcDir
 	}

@@ -32,17 +32,8 @@ type upkeep struct {
 // the pods, by their container IDs, and knows the networks of the cluster.
 func (m *machine) upkeep(t *testing.T, pods ...*pod) *upkeep {
 	t.Helper()
-	known := make([]nodenet.Pod, len(pods))
-	for i, p := range pods {
-		known[i] = nodenet.Pod{Container: p.id, Netns: p.id}
-		for _, n := range p.nics {
-			for _, a := range n.addrs {
-				known[i].Addrs = append(known[i].Addrs, a.Addr())
-			}
-		}
-	}
 	u := m.ignorant(t, pods...)
-	u.changes <- nodenet.DesiredStateChange{Pods: known, Cluster: m.present(t)}
+	u.changes <- nodenet.DesiredStateChange{Cluster: m.present(t)}
 	return u
 }
 
@@ -59,6 +50,11 @@ func (m *machine) present(t *testing.T) *cni.Coordination {
 // ignorant is upkeep with an agent that knows nothing yet.
 func (m *machine) ignorant(t *testing.T, pods ...*pod) *upkeep {
 	t.Helper()
+	return m.ignorantWithFlags(t, nil, pods...)
+}
+
+func (m *machine) ignorantWithFlags(t *testing.T, flags []string, pods ...*pod) *upkeep {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "hf")
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +70,7 @@ func (m *machine) ignorant(t *testing.T, pods ...*pod) *upkeep {
 		}
 	}
 	command := exec.Command(filepath.Join(bin, "holdfast-cni"), "node-network", "--socket", socket, "--netns-dir", names, "--requests-dir", m.requests())
+	command.Args = append(command.Args, flags...)
 	command.Stderr = t.Output()
 	m.Do(t, command.Start)
 	u := &upkeep{make(chan nodenet.DesiredStateChange, 10), make(chan nodenet.ProblemReport, 1)}
@@ -127,47 +124,20 @@ func (u *upkeep) talk(t *testing.T, socket string) {
 // requests returns the directory in which ADDs on the node leave their requests.
 func (m *machine) requests() string { return coordinator.RequestsDir(m.agent.socket) }
 
-// eachAge runs a test with pods of this release, and with pods that have started before ADDs left requests:
-// forget turns the former into the latter.
-func eachAge(t *testing.T, test func(t *testing.T, forget func(*machine))) {
-	for name, forget := range map[string]func(*testing.T, *machine){
-		"of this release": func(*testing.T, *machine) {},
-		"of an earlier release": func(t *testing.T, m *machine) {
-			if err := os.RemoveAll(m.requests()); err != nil {
-				t.Error(err)
-			}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, func(m *machine) { forget(t, m) })
-		})
-	}
-}
-
-// mustStay fails the test unless running pods stay as their ADDs have made them, also without requests.
+// mustStay fails the test unless running pods stay as their ADDs have made them.
 func (m *machine) mustStay(t *testing.T, pods ...*pod) {
 	t.Helper()
 	before := [][]string{state(t, m.Namespace)}
 	for _, p := range pods {
 		before = append(before, state(t, p.Namespace))
 	}
-	for _, age := range []string{"of this release", "of an earlier release"} {
-		t.Run("a pod "+age, func(t *testing.T) {
-			if age == "of an earlier release" {
-				if err := os.RemoveAll(m.requests()); err != nil {
-					t.Fatal(err)
-				}
-			}
-			m.upkeep(t, pods...)
-			for range 2 { // the container has looked into all pods when this is back
-				m.Run(t, "ip", "neigh", "flush", "nud", "permanent")
-				mustBecome(t, m.Namespace, before[0])
-			}
-			for i, p := range pods {
-				mustBe(t, p.Namespace, before[i+1])
-			}
-		})
+	m.upkeep(t, pods...)
+	for range 2 { // the container has looked into all pods when this is back
+		m.Run(t, "ip", "neigh", "flush", "nud", "permanent")
+		mustBecome(t, m.Namespace, before[0])
+	}
+	for i, p := range pods {
+		mustBe(t, p.Namespace, before[i+1])
 	}
 }
 
@@ -271,119 +241,104 @@ func (p *pod) hostEnd() string { return "veth" + p.id[:11] }
 
 func TestNodeGetsBackWhatOtherProgramsRemove(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		campus := newCampus(t, services)
-		p := campus.pod(t, "f1", "", "")
-		forget(campus.node)
-		campus.node.upkeep(t, p)
-		before := state(t, campus.node.Namespace)
-		for _, d := range damages() {
-			t.Run(d.name, func(t *testing.T) {
-				d.do(t, campus.node.Namespace, p.hostEnd())
-				mustBecome(t, campus.node.Namespace, before)
-			})
-		}
-	})
+	campus := newCampus(t, services)
+	p := campus.pod(t, "f1", "", "")
+	campus.node.upkeep(t, p)
+	before := state(t, campus.node.Namespace)
+	for _, d := range damages() {
+		t.Run(d.name, func(t *testing.T) {
+			d.do(t, campus.node.Namespace, p.hostEnd())
+			mustBecome(t, campus.node.Namespace, before)
+		})
+	}
 }
 
 // The container may start, for the first time or again, when everything is lost already.
 func TestNodeGetsBackWhatIsGoneBeforeTheContainerStarts(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		for _, d := range damages() {
-			t.Run(d.name, func(t *testing.T) {
-				t.Parallel()
-				campus := newCampus(t, services)
-				p := campus.pod(t, "f2", "", "")
-				forget(campus.node)
-				before := state(t, campus.node.Namespace)
-				d.do(t, campus.node.Namespace, p.hostEnd())
-				campus.node.upkeep(t, p)
-				mustBecome(t, campus.node.Namespace, before)
-			})
-		}
-	})
+	for _, d := range damages() {
+		t.Run(d.name, func(t *testing.T) {
+			t.Parallel()
+			campus := newCampus(t, services)
+			p := campus.pod(t, "f2", "", "")
+			before := state(t, campus.node.Namespace)
+			d.do(t, campus.node.Namespace, p.hostEnd())
+			campus.node.upkeep(t, p)
+			mustBecome(t, campus.node.Namespace, before)
+		})
+	}
 }
 
 // In mode overlay, the interfaces between pod and node are another plugin's.
 func TestNodeGetsBackRoutesToOverlayPods(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		campus := newCampus(t, services)
-		p := campus.node.pod(t, "f3")
-		p.overlay(t, 5)
-		p.attach(t, "net1", "eth0", nic{campus.lans[0].at(101), routers(campus.lans[0])})
-		p.add(t, "net1", "")
-		before := state(t, campus.node.Namespace)
-		for _, family := range []string{"-4", "-6"} {
-			campus.node.Run(t, "ip", family, "route", "flush", "table", "500")
-			campus.node.Run(t, "ip", family, "rule", "del", "pref", "1000")
-		}
-		campus.node.Run(t, "ip", "neigh", "flush", "nud", "permanent", "dev", "cali5")
-		forget(campus.node)
-		campus.node.upkeep(t, p)
-		mustBecome(t, campus.node.Namespace, before)
-	})
+	campus := newCampus(t, services)
+	p := campus.node.pod(t, "f3")
+	p.overlay(t, 5)
+	p.attach(t, "net1", "eth0", nic{campus.lans[0].at(101), routers(campus.lans[0])})
+	p.add(t, "net1", "")
+	before := state(t, campus.node.Namespace)
+	for _, family := range []string{"-4", "-6"} {
+		campus.node.Run(t, "ip", family, "route", "flush", "table", "500")
+		campus.node.Run(t, "ip", family, "rule", "del", "pref", "1000")
+	}
+	campus.node.Run(t, "ip", "neigh", "flush", "nud", "permanent", "dev", "cali5")
+	campus.node.upkeep(t, p)
+	mustBecome(t, campus.node.Namespace, before)
 }
 
 // Rules and routes of other programs stay, also with the priority and in the table of the
 // coordinator, and so do networks of pods that the coordinator has not connected.
 func TestNetworksOfOthersAreLeftAlone(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		campus := newCampus(t, services)
-		p, foreign := campus.pod(t, "f4", ""), campus.node.pod(t, "f5")
-		foreign.overlay(t, 6)
-		p.attach(t, "net1", "eth1", nic{campus.lans[1].at(101), nil})
-		campus.node.Run(t, "ip", "rule", "add", "pref", "1000", "to", "198.51.100.0/24", "lookup", "600")
-		campus.node.Run(t, "ip", "route", "add", "198.51.100.7", "dev", "eth0", "table", "500")
-		campus.node.Run(t, "ip", "neigh", "add", "10.6.0.77", "lladdr", "02:00:00:00:00:77", "dev", "eth0")
-		before, inside := state(t, campus.node.Namespace), state(t, foreign.Namespace)
-		campus.node.Run(t, "ip", "-6", "rule", "del", "pref", "1000")
-		forget(campus.node)
-		campus.node.upkeep(t, p, foreign)
-		mustBecome(t, campus.node.Namespace, before)
-		mustBe(t, foreign.Namespace, inside)
-	})
+	campus := newCampus(t, services)
+	p, foreign := campus.pod(t, "f4", ""), campus.node.pod(t, "f5")
+	foreign.overlay(t, 6)
+	p.attach(t, "net1", "eth1", nic{campus.lans[1].at(101), nil})
+	campus.node.Run(t, "ip", "rule", "add", "pref", "1000", "to", "198.51.100.0/24", "lookup", "600")
+	campus.node.Run(t, "ip", "route", "add", "198.51.100.7", "dev", "eth0", "table", "500")
+	campus.node.Run(t, "ip", "neigh", "add", "10.6.0.77", "lladdr", "02:00:00:00:00:77", "dev", "eth0")
+	before, inside := state(t, campus.node.Namespace), state(t, foreign.Namespace)
+	campus.node.Run(t, "ip", "-6", "rule", "del", "pref", "1000")
+	campus.node.upkeep(t, p, foreign)
+	mustBecome(t, campus.node.Namespace, before)
+	mustBe(t, foreign.Namespace, inside)
 }
 
 // An address that keepalived or kube-vip moves from node to node is reached where it is.
 func TestPodsFollowAnAddressThatMoves(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		eachFamily(t, func(t *testing.T, networks nets) {
-			lan := nettest.NewSwitch(t)
-			here := newMachine(t, lan, services, networks.at(11)...)
-			there, _ := lan.Host(t, networks.at(12)...)
-			move := func(verb string, n *nettest.Namespace) {
-				for _, a := range networks.at(250) {
-					n.Run(t, "ip", "addr", verb, netip.PrefixFrom(a.Addr(), a.Addr().BitLen()).String(), "dev", "eth0")
-				}
+	eachFamily(t, func(t *testing.T, networks nets) {
+		lan := nettest.NewSwitch(t)
+		here := newMachine(t, lan, services, networks.at(11)...)
+		there, _ := lan.Host(t, networks.at(12)...)
+		move := func(verb string, n *nettest.Namespace) {
+			for _, a := range networks.at(250) {
+				n.Run(t, "ip", "addr", verb, netip.PrefixFrom(a.Addr(), a.Addr().BitLen()).String(), "dev", "eth0")
 			}
-			here.Set(t, "0", "ipv6/conf/eth0/accept_dad")
-			there.Set(t, "0", "ipv6/conf/eth0/accept_dad")
+		}
+		here.Set(t, "0", "ipv6/conf/eth0/accept_dad")
+		there.Set(t, "0", "ipv6/conf/eth0/accept_dad")
+		move("add", here.Namespace)
+		p := here.pod(t, "f6")
+		p.underlay(t, networks, 101)
+		p.add(t, "eth0", "")
+		here.upkeep(t, p)
+		here.Serve(t, on(netip.IPv6Unspecified()))
+		there.Serve(t, on(netip.IPv6Unspecified()))
+		for range 2 {
+			move("del", here.Namespace)
+			move("add", there)
+			for _, a := range networks.at(250) {
+				mustReach(t, "the address on another node", p.Namespace, on(a.Addr()))
+			}
+			move("del", there)
 			move("add", here.Namespace)
-			p := here.pod(t, "f6")
-			p.underlay(t, networks, 101)
-			p.add(t, "eth0", "")
-			forget(here)
-			here.upkeep(t, p)
-			here.Serve(t, on(netip.IPv6Unspecified()))
-			there.Serve(t, on(netip.IPv6Unspecified()))
-			for range 2 {
-				move("del", here.Namespace)
-				move("add", there)
-				for _, a := range networks.at(250) {
-					mustReach(t, "the address on another node", p.Namespace, on(a.Addr()))
-				}
-				move("del", there)
-				move("add", here.Namespace)
-				for _, a := range networks.at(250) {
-					mustReach(t, "the address on the pod's node", p.Namespace, on(a.Addr()))
-				}
-				mustCheck(t, p, "eth0")
+			for _, a := range networks.at(250) {
+				mustReach(t, "the address on the pod's node", p.Namespace, on(a.Addr()))
 			}
-		})
+			mustCheck(t, p, "eth0")
+		}
 	})
 }
 
@@ -391,66 +346,60 @@ func TestPodsFollowAnAddressThatMoves(t *testing.T) {
 // and may then be another machine's.
 func TestPodsFollowTheFirstAddressOfTheirNode(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		eachFamily(t, func(t *testing.T, networks nets) {
-			lan := nettest.NewSwitch(t)
-			here := newMachine(t, lan, services, networks.at(11)...)
-			p := here.pod(t, "f7")
-			p.underlay(t, networks, 101)
-			p.add(t, "eth0", "")
-			forget(here)
-			here.upkeep(t, p)
-			for _, a := range networks.at(11) {
-				here.Run(t, "ip", "addr", "del", a.String(), "dev", "eth0")
-			}
-			here.Up(t, "eth0", networks.at(12)...)
-			other, _ := lan.Host(t, networks.at(11)...)
-			serve(t, other, networks.at(11)...)
-			for i, network := range networks {
-				to := networks.at(11)[i].Addr()
-				mustReach(t, "the node's earlier address", p.Namespace, on(to))
-				service := netip.AddrPortFrom(virtual(network), 81)
-				here.service(t, service, on(to), false)
-				reaches(t, "pod to service", p.Namespace, netip.Addr{}, service, networks.at(12)[i].Addr())
-			}
-			mustCheck(t, p, "eth0")
-		})
+	eachFamily(t, func(t *testing.T, networks nets) {
+		lan := nettest.NewSwitch(t)
+		here := newMachine(t, lan, services, networks.at(11)...)
+		p := here.pod(t, "f7")
+		p.underlay(t, networks, 101)
+		p.add(t, "eth0", "")
+		here.upkeep(t, p)
+		for _, a := range networks.at(11) {
+			here.Run(t, "ip", "addr", "del", a.String(), "dev", "eth0")
+		}
+		here.Up(t, "eth0", networks.at(12)...)
+		other, _ := lan.Host(t, networks.at(11)...)
+		serve(t, other, networks.at(11)...)
+		for i, network := range networks {
+			to := networks.at(11)[i].Addr()
+			mustReach(t, "the node's earlier address", p.Namespace, on(to))
+			service := netip.AddrPortFrom(virtual(network), 81)
+			here.service(t, service, on(to), false)
+			reaches(t, "pod to service", p.Namespace, netip.Addr{}, service, networks.at(12)[i].Addr())
+		}
+		mustCheck(t, p, "eth0")
 	})
 }
 
 // After a boot, pods may start before the node has its first IPv6 address.
 func TestPodsGetAFamilyThatTheirNodeGetsLater(t *testing.T) {
 	t.Parallel()
-	eachAge(t, func(t *testing.T, forget func(*machine)) {
-		for late, network := range map[string]netip.Prefix{"IPv4": lan4, "IPv6": lan6} {
-			t.Run(late, func(t *testing.T) {
-				t.Parallel()
-				lan := nettest.NewSwitch(t)
-				networks := nets{lan4, lan6}
-				first := at(lan4, 11)
-				if network == lan4 {
-					first = at(lan6, 11)
-				}
-				here := newMachine(t, lan, services, first)
-				p := here.pod(t, "f8")
-				p.underlay(t, networks, 101)
-				p.add(t, "eth0", "")
-				forget(here)
-				here.upkeep(t, p)
-				here.Up(t, "eth0", at(network, 11))
-				other, _ := lan.Host(t, networks.at(50)...)
-				for _, n := range []*nettest.Namespace{here.Namespace, p.Namespace, other} {
-					n.Serve(t, on(netip.IPv6Unspecified()))
-				}
-				service := netip.AddrPortFrom(virtual(network), 81)
-				here.service(t, service, on(at(network, 50).Addr()), false)
-				mustReach(t, "the pod to its node", p.Namespace, on(at(network, 11).Addr()))
-				mustReach(t, "the node to its pod", here.Namespace, on(at(network, 101).Addr()))
-				mustReach(t, "the pod to a service", p.Namespace, service)
-				mustCheck(t, p, "eth0")
-			})
-		}
-	})
+	for late, network := range map[string]netip.Prefix{"IPv4": lan4, "IPv6": lan6} {
+		t.Run(late, func(t *testing.T) {
+			t.Parallel()
+			lan := nettest.NewSwitch(t)
+			networks := nets{lan4, lan6}
+			first := at(lan4, 11)
+			if network == lan4 {
+				first = at(lan6, 11)
+			}
+			here := newMachine(t, lan, services, first)
+			p := here.pod(t, "f8")
+			p.underlay(t, networks, 101)
+			p.add(t, "eth0", "")
+			here.upkeep(t, p)
+			here.Up(t, "eth0", at(network, 11))
+			other, _ := lan.Host(t, networks.at(50)...)
+			for _, n := range []*nettest.Namespace{here.Namespace, p.Namespace, other} {
+				n.Serve(t, on(netip.IPv6Unspecified()))
+			}
+			service := netip.AddrPortFrom(virtual(network), 81)
+			here.service(t, service, on(at(network, 50).Addr()), false)
+			mustReach(t, "the pod to its node", p.Namespace, on(at(network, 11).Addr()))
+			mustReach(t, "the node to its pod", here.Namespace, on(at(network, 101).Addr()))
+			mustReach(t, "the pod to a service", p.Namespace, service)
+			mustCheck(t, p, "eth0")
+		})
+	}
 }
 
 // A runtime may keep the namespaces elsewhere, and a node may lack shared mounts.

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
@@ -161,39 +160,9 @@ func TestDelExcludesAddsExceptWhileItDeletesItsLink(t *testing.T) {
 	pods[1].check(t, "eth0", "")
 }
 
-// replaceByTablesWithoutMarking gives the node the tables of a release that has no set "marking". Their chain has
-// as many rules as today's.
-func replaceByTablesWithoutMarking(t *testing.T, node *nettest.Namespace, _ string) {
-	t.Helper()
-	node.Do(t, func() error {
-		conn, err := nftables.New()
-		if err != nil {
-			return err
-		}
-		for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
-			table := &nftables.Table{Name: "holdfast", Family: family}
-			rules, err := conn.GetRules(table, &nftables.Chain{Name: "postrouting"})
-			if err != nil {
-				return err
-			}
-			for _, e := range rules[0].Exprs {
-				if lookup, ok := e.(*expr.Lookup); ok {
-					lookup.SetName = "pods"
-				}
-			}
-			conn.AddTable(table) // If a rule comes first, older kernels send an answer that the library does not expect.
-			conn.ReplaceRule(rules[0])
-			conn.DelSet(&nftables.Set{Table: table, Name: "marking"})
-		}
-		return conn.Flush()
-	})
-}
-
-func TestAddRebuildsADamagedOrOlderTableForAllPods(t *testing.T) {
+func TestAddRebuildsADamagedTableForAllPods(t *testing.T) {
 	t.Parallel()
-	for _, d := range []damage{
-		{"nft flush ruleset", flushRuleset}, {"a flushed chain", flushChain}, {"an earlier release", replaceByTablesWithoutMarking},
-	} {
+	for _, d := range []damage{{"nft flush ruleset", flushRuleset}, {"a flushed chain", flushChain}} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			node, pods := newNodeWithPods(t, 3)
@@ -203,18 +172,6 @@ func TestAddRebuildsADamagedOrOlderTableForAllPods(t *testing.T) {
 			node.mustHaveSets(t, []byte{101, 102, 103}, []byte{101, 102, 103})
 		})
 	}
-}
-
-func TestPodsOfAnEarlierReleasePassCheckAndLeaveNothing(t *testing.T) {
-	t.Parallel()
-	node, pods := newNodeWithPods(t, 2)
-	empty := state(t, node.Namespace)
-	atOnce(t, "ADD", pods)
-	replaceByTablesWithoutMarking(t, node.Namespace, "")
-	atOnce(t, "DEL", pods[:1])
-	atOnce(t, "CHECK", pods[1:])
-	atOnce(t, "DEL", pods[1:])
-	mustBeWithoutPairs(t, node.Namespace, empty, pods...)
 }
 
 func TestAddAndDelOutliveAFirewallThatFlushesTheRulesetMeanwhile(t *testing.T) {

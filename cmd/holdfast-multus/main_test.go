@@ -346,20 +346,6 @@ func TestMissingNetworkAndReplacedPodFailTheSandboxAtOnce(t *testing.T) {
 	n.hasStatus("replaced", "")
 }
 
-func TestStatusIsWrittenWithTheRightsOfTheLastRelease(t *testing.T) {
-	n := newNode(t)
-	n.answers(func(r *http.Request) int { return map[string]int{http.MethodPatch: http.StatusForbidden}[r.Method] })
-	n.must(n.add(n.pod("lan", defaultNetworkAnnotation, "default/lan")))
-	n.sent(1, getNetwork, patchStatus, getPod, "PUT status")
-	n.hasStatus("lan", "10.6.0.1")
-	sandbox := n.pod("replaced", defaultNetworkAnnotation, "default/lan")
-	n.replacePod("replaced")
-	if n.add(sandbox) == nil {
-		t.Error("the ADD of a replaced pod succeeds")
-	}
-	n.hasStatus("replaced", "")
-}
-
 func TestEachProgramEndsTheSandboxesOfTheOther(t *testing.T) {
 	stock, own := apitest.Program(t, "multus"), apitest.Must[string](t)(os.Executable())
 	n := newNode(t)

@@ -92,14 +92,9 @@ func (d *definitions) remove(t *testing.T, name string) {
 	})
 }
 
-func TestCustomResourceDefinitionsOfEachReleaseAreUpdatedWithTheirObjects(t *testing.T) {
-	for _, release := range compat.All() {
-		t.Run(release, func(t *testing.T) { updatesDefinitions(t, release) })
-	}
-}
-
-// updatesDefinitions begins with the definitions of a release, which another program has applied, and a stored object.
-func updatesDefinitions(t *testing.T, release string) {
+// The test begins with the definitions of that release, which another program has applied, and a stored object.
+func TestCustomResourceDefinitionsOfTheLastReleaseAreUpdatedWithTheirObjects(t *testing.T) {
+	release := compat.Last()
 	d := newDefinitions(t)
 	files, err := fs.Glob(crds.YAML(), "yaml/*.yaml")
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // The chart makes these objects with editableValues.
@@ -140,16 +139,9 @@ func TestHelmUpgradesAReleaseOfHelm3WithItsEdits(t *testing.T) {
 	c.hasFields(t, "the switch to server-side apply", strings.Replace(edited, "9000", "1400", 1))
 }
 
-// The chart of the first of these releases has recorded no values in its objects.
-func TestHelmUpgradesAnEarlierReleaseWithItsEdits(t *testing.T) {
-	for _, release := range compat.Since("0c9d85f") {
-		t.Run(release, func(t *testing.T) { upgradesWithEdits(t, release) })
-	}
-}
-
-func upgradesWithEdits(t *testing.T, release string) {
+func TestHelmUpgradesTheLastReleaseWithItsEdits(t *testing.T) {
 	c := newClusterForOtherHelm(t)
-	c.unpackRelease(t, release)
+	c.unpackLastRelease(t)
 	c.run(t, c.helm, "install", "holdfast", "./charts/holdfast", editableValues, "--set=clusterDefaultPool.ipv4SubnetName=lan")
 	c.patch(t, chartPool, `{"spec":{"ips":["10.6.1.1-10.6.1.99"]}}`)
 	c.upgrade(t, "--set=clusterDefaultPool.ipv4Gateway=10.6.0.254")
@@ -158,7 +150,7 @@ func upgradesWithEdits(t *testing.T, release string) {
 
 func TestHelmInstallsOverTheCRDsOfAnotherRelease(t *testing.T) {
 	c := newClusterForOtherHelm(t)
-	c.unpackRelease(t, compat.All()[0])
+	c.unpackLastRelease(t)
 	c.run(t, c.kubectl, "create", "--filename=charts/holdfast/crds")
 	c.run(t, c.helm, "install", "holdfast", "./holdfast", editableValues, "--skip-crds")
 	c.run(t, c.kubectl, "diff", "--server-side", "--filename=holdfast/crds")

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // helmCluster is an API server without Holdfast's CRDs, and with one node that runs the chart's jobs.
@@ -117,9 +118,6 @@ func (c *helmCluster) runPod(ctx context.Context, pod *corev1.PodSpec) error {
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(c.dir, "job"), container.Args...)
 	cmd.Env = []string{"KUBECONFIG=" + kubeconfig}
-	for _, variable := range container.Env {
-		cmd.Env = append(cmd.Env, variable.Name+"="+variable.Value)
-	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
@@ -157,9 +155,10 @@ func (c *helmCluster) serveWebhook(t *testing.T) {
 	apitest.Must[*admissionv1.MutatingWebhookConfiguration](t)(configurations.Create(t.Context(), configuration, metav1.CreateOptions{}))
 }
 
-// unpackRelease copies the chart of an earlier release into the folder charts/holdfast.
-func (c *helmCluster) unpackRelease(t *testing.T, release string) {
+// unpackLastRelease copies the chart of the last release into the folder charts/holdfast.
+func (c *helmCluster) unpackLastRelease(t *testing.T) {
 	t.Helper()
+	release := compat.Last()
 	unpack := exec.CommandContext(t.Context(), "sh", "-ec", `git -C ../.. archive "$0" charts/holdfast | tar -xC "$1"`, release, c.dir)
 	if out, err := unpack.CombinedOutput(); err != nil {
 		t.Fatalf("read the chart of release %s: %v: %s", release, err, out)

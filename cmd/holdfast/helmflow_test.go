@@ -43,21 +43,19 @@ func (c *helmCluster) awaitLevel(t *testing.T, account, level string) {
 	}
 }
 
-func TestPodStartsHaveTheirOwnPriorityLevelAfterAnUpgradeWithOldValues(t *testing.T) {
+func TestPodStartsHaveTheirOwnPriorityLevel(t *testing.T) {
 	c := newHelmCluster(t)
 	helm := func(command, chart string, args ...string) {
 		t.Helper()
 		c.run(t, c.helm, append([]string{command, "holdfast", chart, "--no-hooks", "--disable-openapi-validation"}, args...)...)
 	}
-	c.unpackRelease(t, "ea0466c6") // This is the last release without a priority level.
-	helm("install", "./charts/holdfast", "--set=coordinator.enabled=false")
-	helm("upgrade", "./holdfast", "--reuse-values")
+	helm("install", "./holdfast", "--set=coordinator.enabled=false")
 	for _, account := range []string{"holdfast", "holdfast-multus", "holdfast-multus-installer"} {
 		c.awaitLevel(t, account, "holdfast")
 	}
 	for _, account := range []string{"holdfast-controller", "other"} {
 		c.awaitLevel(t, account, "workload-high")
 	}
-	helm("upgrade", "./holdfast", "--reuse-values", "--set=flowControl.enabled=false")
+	helm("upgrade", "./holdfast", "--reset-then-reuse-values", "--set=flowControl.enabled=false")
 	c.awaitLevel(t, "holdfast", "workload-high")
 }

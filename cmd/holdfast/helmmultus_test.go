@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 )
 
 // hasMultus compares the kind of Multus that the release runs.
@@ -38,9 +35,6 @@ func TestNewInstallationGetsTheThinMultusAndAnUpgradeKeepsItsKind(t *testing.T) 
 	}
 	helm("install", "./holdfast")
 	c.hasMultus(t, "an installation", "thin")
-	if !strings.Contains(helm("upgrade", "./holdfast", "--dry-run=server", editableValues), "--plugin=") {
-		t.Error("a new installation accepts an image that would write the configuration without the plugin")
-	}
 	helm("upgrade", "./holdfast", "--set=multus.multusCNI.type=thick")
 	c.hasMultus(t, "the choice of the thick plugin", "thick")
 	helm("upgrade", "./holdfast", "--set=multus.multusCNI.name=renamed")
@@ -49,19 +43,11 @@ func TestNewInstallationGetsTheThinMultusAndAnUpgradeKeepsItsKind(t *testing.T) 
 	helm("upgrade", "./holdfast")
 	c.hasMultus(t, "a rollback and an upgrade", "thin")
 
-	for release, kind := range map[string]string{compat.All()[0]: "thin", "ea0466c6": "thick"} {
-		c.run(t, c.helm, "uninstall", "holdfast", "--no-hooks")
-		if err := os.RemoveAll(filepath.Join(c.dir, "charts")); err != nil {
-			t.Fatal(err)
-		}
-		c.unpackRelease(t, release)
-		helm("install", "./charts/holdfast")
-		helm("upgrade", "./holdfast", "--reset-then-reuse-values")
-		c.hasMultus(t, "an upgrade from "+release, kind)
-		if strings.Contains(c.run(t, c.helm, "get", "manifest", "holdfast"), "--plugin=") {
-			t.Errorf("after an upgrade from %s, the image of that release is refused", release)
-		}
-	}
+	c.run(t, c.helm, "uninstall", "holdfast", "--no-hooks")
+	c.unpackLastRelease(t)
+	helm("install", "./charts/holdfast", "--set=multus.multusCNI.type=thick")
+	helm("upgrade", "./holdfast")
+	c.hasMultus(t, "an upgrade from the last release", "thick")
 }
 
 // dryRun returns what Helm prints for an installation or upgrade that it only tries on the server.

@@ -69,7 +69,7 @@ func installCRDsCommand() *cli.Command {
 			"The chart runs this before each installation and upgrade.",
 		Flags: []cli.Flag{
 			retryTimeoutFlag(),
-			&cli.BoolFlag{Name: "refuse-losses", EnvVars: []string{"HOLDFAST_REFUSE_LOSSES"}, Usage: "change nothing if a stored object would lose a field"},
+			&cli.BoolFlag{Name: "refuse-losses", Usage: "change nothing if a stored object would lose a field"},
 			kubeconfigFlag(), contextFlag(),
 		},
 		Action: asJob(runInstallCRDs),
@@ -99,7 +99,7 @@ func editsCommand(name string, run func(ctx context.Context, api *rest.Config, m
 		Name: name, Hidden: true,
 		Usage: "preserve edits of the chart's pools, SpiderCoordinator and default network",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "objects", EnvVars: []string{"HOLDFAST_CHART_OBJECTS"}, Required: true, Usage: "JSON `list` of the objects that Helm applies"},
+			&cli.StringFlag{Name: "objects", Required: true, Usage: "JSON `list` of the objects that Helm applies"},
 			retryTimeoutFlag(),
 			kubeconfigFlag(),
 		},

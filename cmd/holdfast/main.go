@@ -3,12 +3,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -23,23 +21,10 @@ var version string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	// Each variable names commands that are newer than those of the one before. Older images ignore it.
-	command := cmp.Or(os.Getenv("HOLDFAST_COMMAND"), os.Getenv("HOLDFAST_HOOK"), os.Getenv("HOLDFAST_CHECK"))
-	if err := newApp().RunContext(ctx, argsWithFallbackCommand(os.Args, command)); err != nil {
+	if err := newApp().RunContext(ctx, os.Args); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast:", err)
 		os.Exit(1)
 	}
-}
-
-// argsWithFallbackCommand returns the command line to run. If args has only the program's name, the words of
-// command are appended. The chart's Jobs pass their command in an environment variable, because an upgrade
-// may keep an older image that lacks the command. Such an image ignores the variable and prints its help, so
-// the upgrade continues.
-func argsWithFallbackCommand(args []string, command string) []string {
-	if len(args) > 1 {
-		return args
-	}
-	return append(args, strings.Fields(command)...)
 }
 
 func newApp() *cli.App {
@@ -86,7 +71,7 @@ func installCNIFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "binary", Value: "/usr/local/bin/holdfast-cni", Usage: "`path` of the plugin binary"},
 		&cli.StringFlag{Name: "bin-dir", Value: "/opt/cni/bin", Usage: "`directory` of the node's plugins"},
-		&cli.StringFlag{Name: "reference-plugins", EnvVars: []string{"HOLDFAST_REFERENCE_PLUGINS"}, Usage: "`directory` of further plugins, which are installed where they are missing"},
+		&cli.StringFlag{Name: "reference-plugins", Usage: "`directory` of further plugins, which are installed where they are missing"},
 		&cli.StringFlag{Name: "conf", Usage: "`path` of a configuration list to install; without it one installed earlier is removed"},
 		&cli.StringFlag{Name: "conf-dir", Usage: "`directory` of the node's configurations; without it none is touched"},
 		&cli.StringFlag{Name: "conf-name", Value: "10-holdfast.conflist", Usage: "`name` of the installed list; runtimes take the first by name"},

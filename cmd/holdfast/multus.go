@@ -18,18 +18,18 @@ func multusConfigCommand() *cli.Command {
 		Usage: "install Multus on this node once it works, and keep it there until it is uninstalled",
 		Flags: append(multusOwnerFlags(),
 			&cli.StringFlag{Name: "from", Required: true, Usage: "`directory` in which Multus' entry point writes the configuration"},
-			&cli.StringFlag{Name: "bin-dir", EnvVars: []string{"HOLDFAST_BIN_DIR"}, Usage: "`directory` of the node's plugins, to add portmap and bandwidth to the default network if it has them"},
-			&cli.StringFlag{Name: "mesh-bin-dir", EnvVars: []string{"HOLDFAST_MESH_BIN_DIR"}, Usage: "`directory` of the node's plugins, for Multus' plugin, and to notice that a service mesh was uninstalled"},
+			&cli.StringFlag{Name: "bin-dir", Usage: "`directory` of the node's plugins, to add portmap and bandwidth to the default network if it has them"},
+			&cli.StringFlag{Name: "mesh-bin-dir", Usage: "`directory` of the node's plugins, for Multus' plugin, and to notice that a service mesh was uninstalled"},
 			&cli.StringFlag{Name: "kubeconfig", Required: true, Usage: "`path` of the plugin's kubeconfig"},
 			&cli.StringFlag{Name: "daemonset", Required: true, Usage: "`name` of the DaemonSet that installs Multus"},
-			&cli.BoolFlag{Name: "keep", EnvVars: []string{"HOLDFAST_KEEP_MULTUS"}, Usage: "leave the configuration on the node when Multus is uninstalled"},
-			&cli.StringFlag{Name: "plugin", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN"}, Usage: "`path` at which the entry point leaves Multus' plugin, which is tried and then installed"},
-			&cli.StringFlag{Name: "status-backlog", EnvVars: []string{"HOLDFAST_MULTUS_STATUS_BACKLOG"}, Usage: "install holdfast-multus from this program's directory in place of --plugin, and write the network statuses that it leaves in this `directory`"},
-			&cli.StringFlag{Name: "daemon-socket-dir", EnvVars: []string{"HOLDFAST_MULTUS_SOCKET_DIR"}, Usage: "`directory` of the socket of the thick plugin's daemon"},
-			&cli.StringFlag{Name: "daemon-plugin-dirs", EnvVars: []string{"HOLDFAST_MULTUS_PLUGIN_DIRS"}, Usage: "`directories` in which the daemon looks for plugins, separated by commas"},
-			&cli.StringFlag{Name: "cache-dir", EnvVars: []string{"HOLDFAST_MULTUS_CACHE_DIR"}, Usage: "`directory` of Multus' records of sandboxes, to repeat the DELs that the thick plugin has dropped"},
-			&cli.StringFlag{Name: "netns-dir", EnvVars: []string{"HOLDFAST_NETNS_DIR"}, Usage: "`directory` of the sandboxes' network namespaces"},
-			&cli.StringFlag{Name: "state", EnvVars: []string{multusStateVariable}, Usage: "`path` of the file that multus-ready reads"},
+			&cli.BoolFlag{Name: "keep", Usage: "leave the configuration on the node when Multus is uninstalled"},
+			&cli.StringFlag{Name: "plugin", Usage: "`path` at which the entry point leaves Multus' plugin, which is tried and then installed"},
+			&cli.StringFlag{Name: "status-backlog", Usage: "install holdfast-multus from this program's directory in place of --plugin, and write the network statuses that it leaves in this `directory`"},
+			&cli.StringFlag{Name: "daemon-socket-dir", Usage: "`directory` of the socket of the thick plugin's daemon"},
+			&cli.StringFlag{Name: "daemon-plugin-dirs", Usage: "`directories` in which the daemon looks for plugins, separated by commas"},
+			&cli.StringFlag{Name: "cache-dir", Usage: "`directory` of Multus' records of sandboxes, to repeat the DELs that the thick plugin has dropped"},
+			&cli.StringFlag{Name: "netns-dir", Usage: "`directory` of the sandboxes' network namespaces"},
+			&cli.StringFlag{Name: "state", Usage: "`path` of the file that multus-ready reads"},
 		),
 		Action: func(c *cli.Context) error {
 			options, err := multusOptions(c)
@@ -41,13 +41,11 @@ func multusConfigCommand() *cli.Command {
 	}
 }
 
-const multusStateVariable = "HOLDFAST_MULTUS_STATE"
-
 func multusReadyCommand() *cli.Command {
 	return &cli.Command{
 		Name:   "multus-ready",
 		Usage:  "fail with the reason, unless multus-config has installed a Multus that works",
-		Flags:  []cli.Flag{&cli.StringFlag{Name: "state", Required: true, EnvVars: []string{multusStateVariable}, Usage: "`path` of the file that multus-config writes"}},
+		Flags:  []cli.Flag{&cli.StringFlag{Name: "state", Required: true, Usage: "`path` of the file that multus-config writes"}},
 		Action: func(c *cli.Context) error { return install.CheckMultusReady(c.String("state")) },
 	}
 }

@@ -85,7 +85,7 @@ func (d *namespacePlan) describeMissingConfig(in *netnsHandle) (all []string, er
 	for _, a := range d.addresses {
 		l := now.link(a.dev)
 		present := l != nil && slices.ContainsFunc(l.addrs, func(existing interfaceAddress) bool { return existing.prefix == a.prefix })
-		if !a.optional && !present {
+		if !present {
 			all = append(all, fmt.Sprintf("the address %s on %s", a.prefix.Addr(), a.dev))
 		}
 	}

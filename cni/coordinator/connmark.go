@@ -42,7 +42,7 @@ type replyMarkChain struct {
 }
 
 // replyMarkRule is an nftables rule that marks connections from the node, or their packets. The rule is recognized
-// by its comment, also in pods that an earlier version of the plugin has configured.
+// by its comment.
 type replyMarkRule struct {
 	comment string
 	exprs   []expr.Any

@@ -132,11 +132,7 @@ func podSet(f ipFamily, name string) *nftables.Set {
 // hasMasqueradeTables reports whether the node has a whole nftables table for each IP family of its routes to a pod.
 func hasMasqueradeTables(conn *nftConn, toPod []route) bool {
 	for _, f := range ipFamilies() {
-		if len(routedPodAddrs(toPod, f)) == 0 {
-			continue
-		}
-		// The table of an earlier release has the same number of rules, but lacks this set.
-		if _, err := conn.GetSetByName(nftTableFor(f), markingPodsSetName); err != nil || !hasMasqueradeChain(conn, f) {
+		if len(routedPodAddrs(toPod, f)) > 0 && !hasMasqueradeChain(conn, f) {
 			return false
 		}
 	}

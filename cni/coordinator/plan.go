@@ -17,8 +17,7 @@ const (
 	podVethName            = "veth0"
 	hostVethPrefix         = "veth"
 	hostVethContainerIDLen = 11
-	// replyTable routes packets with replyMark back to the node. Earlier releases used table 100, in which
-	// Istio's ambient mode has a route of its own.
+	// replyTable routes packets with replyMark back to the node. Istio's ambient mode has table 100.
 	replyTable = 98
 	replyMark  = 0x1
 	// hostAndReplyRulePriority is the priority of two routing rules: the node's rule that selects the table of
@@ -80,12 +79,10 @@ type sysctl struct {
 	optional    bool
 }
 
-// plannedAddress is an address to add to an interface. CHECK does not require an optional address, because
-// pods started by earlier releases lack it.
+// plannedAddress is an address to add to an interface.
 type plannedAddress struct {
-	dev      string
-	prefix   netip.Prefix
-	optional bool
+	dev    string
+	prefix netip.Prefix
 }
 
 // planInput holds everything from which the configuration of one pod interface is planned.

@@ -63,7 +63,7 @@ func (p *interfacePlanner) vethAddresses() []plannedAddress {
 	case p.vethAddress.IsValid() && familyUsable:
 		return []plannedAddress{{dev: podVethName, prefix: hostPrefix(p.vethAddress)}}
 	case has4:
-		return []plannedAddress{{dev: podVethName, prefix: hostPrefix(netip.AddrFrom4([4]byte{169, 254, 100, 1})), optional: true}}
+		return []plannedAddress{{dev: podVethName, prefix: hostPrefix(netip.AddrFrom4([4]byte{169, 254, 100, 1}))}}
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 }
 
 // onlyChecksLink reports whether the configuration has a link to check, and no interface to create or set up. The
-// loopback interface is a placeholder for plugins of earlier releases, which refuse an empty list.
+// loopback interface stands for none: stored networks, and the runtime's records of running pods, can have it.
 func (c *networkConfig) onlyChecksLink() bool {
 	namesNoInterface := len(c.Interfaces) == 0 || slices.Equal(c.Interfaces, []string{"lo"})
 	return c.MainPlugin != nil && namesNoInterface && c.VlanID == 0 && c.Bond == nil

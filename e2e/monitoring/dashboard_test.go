@@ -21,10 +21,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent"
+	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -34,8 +36,7 @@ func TestDashboardShowsAgentAndController(t *testing.T) {
 	t.Parallel()
 	path := apitest.Program(t, "prometheus")
 	n := newNode(t)
-	n.run(t, agent.RoleNode, n.http[0])
-	n.run(t, agent.RoleCluster, n.http[1])
+	n.run(t)
 	n.daemonPods(t)
 	var sandboxesFail atomic.Bool
 	server := startPrometheus(t, path, n.http[0], n.http[1], kubelet(t, &sandboxesFail))
@@ -129,28 +130,6 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-// run runs an agent until the test ends.
-func (n *node) run(t *testing.T, role agent.Role, address string) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	config := agent.DefaultConfig()
-	config.Subnets.EnableSubnets, config.Subnets.EnableAutomaticPools = true, true
-	ended := make(chan error, 1)
-	go func() {
-		ended <- agent.Run(ctx, servers.Config(t), agent.Options{
-			Role: role, NodeName: "worker", Namespace: "kube-system", PodName: string(role), Version: "test",
-			WebhookAddress: map[agent.Role]string{agent.RoleCluster: "127.0.0.1:0"}[role],
-			Socket:         n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), HTTPAddress: address,
-		}, config, slog.New(slog.DiscardHandler))
-	}()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Errorf("the agent of role %s ended: %v", role, err)
-		}
-	})
-}
-
 // startPrometheus starts a server that scrapes the targets, and returns its URL. Its alerts fire without their `for`.
 func startPrometheus(t *testing.T, path string, targets ...string) string {
 	t.Helper()
@@ -228,4 +207,28 @@ func await(t *testing.T, what string, look func() error) {
 	if err := apitest.Await(t.Context(), time.Minute, what, func(context.Context) error { return look() }); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// run runs the node's agent and a controller until the test ends.
+func (n *node) run(t *testing.T) {
+	t.Helper()
+	config, log := daemon.DefaultConfig(), slog.New(slog.DiscardHandler)
+	config.Subnets.EnableSubnets, config.Subnets.EnableAutomaticPools = true, true
+	options := func(pod, address string) daemon.Options {
+		return daemon.Options{NodeName: "worker", Namespace: "kube-system", PodName: pod, Version: "test", HTTPAddress: address, History: filepath.Join(n.dir, pod+".history")}
+	}
+	ofAgent := agentnode.Options{Options: options("node", n.http[0]), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db")}
+	ofController := manager.Options{Options: options("cluster", n.http[1]), WebhookAddress: "127.0.0.1:0"}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 2)
+	go func() { ended <- agentnode.Run(ctx, servers.Config(t), ofAgent, config, log) }()
+	go func() { ended <- manager.Run(ctx, servers.Config(t), ofController, config, log) }()
+	t.Cleanup(func() {
+		cancel()
+		for range cap(ended) {
+			if err := <-ended; err != nil {
+				t.Errorf("a program has ended: %v", err)
+			}
+		}
+	})
 }

@@ -40,8 +40,7 @@ func (s *site) awaitCoordinator() {
 }
 
 func (s *site) installPreviousRelease(version string) {
-	releases := compat.All()
-	release, tree := releases[len(releases)-1], s.TempDir()
+	release, tree := compat.Last(), s.TempDir()
 	s.must(s.cluster.LoadRelease(s.ctx, release, tree))
 	s.helm(version, "install", tree+"/charts/holdfast", "--set", imageValues+",image.tag="+release)
 	s.awaitCoordinator()

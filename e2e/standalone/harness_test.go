@@ -24,7 +24,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/agent"
 	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
@@ -141,7 +140,7 @@ type node struct {
 	client  *cni.Client
 	http    string
 	line    *line
-	config  agent.Config
+	config  daemon.Config
 	// network is the socket of the container that changes the node's network, empty for none.
 	network string
 	stop    func() error
@@ -166,7 +165,7 @@ func (c *cluster) newNode(t *testing.T, name string) *node {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return &node{
-		cluster: c, name: name, dir: dir, line: &line{}, config: agent.DefaultConfig(),
+		cluster: c, name: name, dir: dir, line: &line{}, config: daemon.DefaultConfig(),
 		client: &cni.Client{Socket: filepath.Join(dir, "s"), Patience: 20 * time.Second},
 	}
 }

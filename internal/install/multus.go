@@ -154,7 +154,7 @@ func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
 }
 
 // waitForNextSync waits for multusFileSyncPeriod, and returns false if ctx has ended. It returns early if Multus'
-// configuration file is deleted, as Multus pods of Holdfast's first release do when they exit. If Cilium has
+// configuration file is deleted. If Cilium has
 // renamed the file, the wait lasts backoffAfterCiliumRename, because Cilium would rename every new copy too.
 func (k *multusFileKeeper) waitForNextSync(ctx context.Context) bool {
 	for range multusFileSyncPeriod / confExistenceCheckPeriod {

@@ -56,7 +56,7 @@ func newReader(t *testing.T, pages ...string) *reader {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	t.Cleanup(server.Close)
 	host, bin := server.Listener.Addr().String(), t.TempDir()
-	r.values = strings.NewReplacer("registry.example", host, "CHART", "oci://"+host+"/team/charts/holdfast --version 0.5.0",
+	r.values = strings.NewReplacer("registry.example", host, "CHART", "oci://"+host+"/team/charts/holdfast --version 0.6.0",
 		"SPIDERPOOL", "./spiderpool", "NAMESPACE", "kube-system", "COMMIT", "HEAD", "/usr/local/bin", bin, "amd64", runtime.GOARCH,
 		"https://github.com/holdfast-ipam/holdfast", `"$ROOT" holdfast`)
 	r.env = append(os.Environ(), "ROOT="+root, "ARCH="+runtime.GOARCH, "MAKEFLAGS=",

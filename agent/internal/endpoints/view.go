@@ -28,8 +28,7 @@ type CachingClient struct {
 	// not cached most likely does not exist.
 	listed bool
 	// networksPruned is set if the API server dropped the network fields from the last SpiderEndpoint that
-	// was written with such fields. That means that the installed CRD comes from an earlier Holdfast version
-	// or from Spiderpool.
+	// was written with such fields. That means that the installed CRD comes from Spiderpool.
 	networksPruned atomic.Bool
 	cached         map[types.NamespacedName]lease.Endpoint
 	// writesInDoubt holds, for each endpoint, the resourceVersion of an update that got no response. Such an

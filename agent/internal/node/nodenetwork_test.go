@@ -3,21 +3,17 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-// The container restores routes to pods of which the node shows nothing any more, and the agent says
-// in an event which it cannot restore.
+// The agent tells the container the addresses of its pods, and says in an event what the container cannot restore.
 func TestContainerOfTheNodesNetworkKnowsThePodsAndIsHeard(t *testing.T) {
 	s := startServer(t)
 	if os.Geteuid() != 0 {
@@ -48,8 +44,10 @@ func TestContainerOfTheNodesNetworkKnowsThePodsAndIsHeard(t *testing.T) {
 	})
 	defer running.Wait()
 	defer cancel()
-	if diff := cmp.Diff([]nodenet.Pod{{Container: l.sandbox(pod).ContainerID, Addrs: []netip.Addr{addr}}}, (<-changes).Pods, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
-		t.Errorf("the container's pods (-want +got):\n%s", diff)
+	for change := range changes {
+		if slices.ContainsFunc(change.Attachments, func(a nodenet.Attachment) bool { return a.Addr == addr }) {
+			break
+		}
 	}
 	within(t, func() string {
 		if events := recordedEvents(l.Agent); !slices.Contains(events, "Warning NodeNetwork no pod is seen") {

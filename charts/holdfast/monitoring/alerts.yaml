@@ -1,8 +1,8 @@
 # Alerts for any Prometheus: name this file in rule_files, or install it as a PrometheusRule with
 # spiderpoolAgent.prometheus.prometheusRule.install. docs/monitoring.md says what to do about each.
 #
-# An agent's alerts get their node from holdfast_node_info. Agents of older releases lack it, and are
-# named by their address. Where the scrape adds a label node, a metric's own is called exported_node.
+# An agent's alerts get their node from holdfast_node_info. Where the scrape adds a label node,
+# a metric's own is called exported_node.
 groups:
   - name: holdfast
     rules:
@@ -55,28 +55,23 @@ groups:
           runbook: docs/monitoring.md#holdfastnodedown
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnodedown
       - alert: HoldfastPodsWaitForAddresses
-        # The counter serves agents of older releases, here and in the next alert.
         expr: >-
           holdfast_refused_pods{reason="exhausted"}
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or sum without (verb, outcome) (increase(holdfast_cni_requests_total{verb="add", outcome="exhausted"}[3m])) > 0
-          unless on (job, instance) holdfast_node_info
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'Pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} on node {{ or $labels.node $labels.instance }} wait, because {{ with $labels.pool }}pool {{ . }} has{{ else }}their pools have{{ end }} no address left'
+          summary: 'Pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} on node {{ $labels.node }} wait, because {{ with $labels.pool }}pool {{ . }} has{{ else }}their pools have{{ end }} no address left'
           runbook: docs/monitoring.md#holdfastpodswaitforaddresses
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
       - alert: HoldfastAddsFail
         expr: >-
           holdfast_refused_pods{reason="error"}
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or sum without (verb, outcome) (increase(holdfast_cni_requests_total{verb="add", outcome="error"}[3m])) > 0
-          unless on (job, instance) holdfast_node_info
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: 'The agent of node {{ or $labels.node $labels.instance }} keeps failing to give pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} an address{{ with $labels.pool }} of pool {{ . }}{{ end }}'
+          summary: 'The agent of node {{ $labels.node }} keeps failing to give pods{{ with $labels.pod_namespace }} of namespace {{ . }}{{ end }} an address{{ with $labels.pool }} of pool {{ . }}{{ end }}'
           runbook: docs/monitoring.md#holdfastaddsfail
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddsfail
       - alert: HoldfastPodsRefused
@@ -92,12 +87,10 @@ groups:
       - alert: HoldfastSandboxesFail
         # Multus and the main plugin can fail without the agent. Only the kubelet counts that, together with the
         # agent's refusals. These are subtracted, with a margin because the two are scraped at different moments.
-        # Agents of older releases count only requests.
         expr: >-
           sum by (node) (increase(kubelet_run_podsandbox_errors_total{node!=""}[3m])
           or label_replace(increase(kubelet_run_podsandbox_errors_total{node=""}[3m]), "node", "$1", "instance", "(.+)")
-          or -1.5 - (sum by (node) ((sum by (job, instance) (increase(holdfast_refused_sandboxes_total[3m]))
-          or sum by (job, instance) (increase(holdfast_cni_requests_total{verb=~"add|coordination", outcome!="ok"}[3m])))
+          or -1.5 - (sum by (node) (sum by (job, instance) (increase(holdfast_refused_sandboxes_total[3m]))
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)) > 0)) > 0
           unless on (node) label_replace(holdfast_component_ready{component=~"agent|multus"} == 0, "node", "$1", "exported_node", "(.+)")
         for: 5m
@@ -158,35 +151,32 @@ groups:
       - alert: HoldfastNodeCutOff
         # The time is 0 while an agent starts.
         expr: >-
-          ((holdfast_assigning_until_timestamp_seconds < time())
+          (holdfast_assigning_until_timestamp_seconds < time())
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (holdfast_assigning_until_timestamp_seconds < time()))
           unless on (job, instance) (holdfast_assigning_until_timestamp_seconds == 0 and time() - process_start_time_seconds < 240)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'The agent of node {{ or $labels.node $labels.instance }} has not heard from the API server: new pods of its node get no address'
+          summary: 'The agent of node {{ $labels.node }} has not heard from the API server: new pods of its node get no address'
           runbook: docs/monitoring.md#holdfastnodecutoff
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnodecutoff
       - alert: HoldfastJournalLost
         expr: >-
           (holdfast_journal_lost_total > 0 and time() - process_start_time_seconds < 3600)
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (holdfast_journal_lost_total > 0 and time() - process_start_time_seconds < 3600)
         labels: {severity: warning}
         annotations:
-          summary: 'The agent of node {{ or $labels.node $labels.instance }} found no record of its addresses'
+          summary: 'The agent of node {{ $labels.node }} found no record of its addresses'
           runbook: docs/monitoring.md#holdfastjournallost
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastjournallost
       - alert: HoldfastAddressesNotGivenBack
         expr: >-
           (holdfast_leftover_addresses > 0)
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (holdfast_leftover_addresses > 0)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'Node {{ or $labels.node $labels.instance }} keeps {{ $value }} addresses of pods that are gone'
+          summary: 'Node {{ $labels.node }} keeps {{ $value }} addresses of pods that are gone'
           runbook: docs/monitoring.md#holdfastaddressesnotgivenback
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressesnotgivenback
       - alert: HoldfastNobodyElected
@@ -201,10 +191,9 @@ groups:
         expr: >-
           (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0)
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0)
         labels: {severity: warning}
         annotations:
-          summary: 'An external host uses an address of a pool, as the agent of node {{ or $labels.node $labels.instance }} found'
+          summary: 'An external host uses an address of a pool, as the agent of node {{ $labels.node }} found'
           runbook: docs/monitoring.md#holdfastaddressconflict
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressconflict
       - alert: HoldfastControllerPanicked
@@ -212,10 +201,9 @@ groups:
         expr: >-
           (increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600))
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
-          or on (job, instance) (increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600))
         labels: {severity: warning}
         annotations:
-          summary: 'The controller on node {{ or $labels.node $labels.instance }} has skipped an object because of a bug'
+          summary: 'The controller on node {{ $labels.node }} has skipped an object because of a bug'
           runbook: docs/monitoring.md#holdfastcontrollerpanicked
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
       - alert: HoldfastWebhookCertificateEndsSoon

@@ -30,7 +30,7 @@ spiderpoolAgent.spareRights, only pods count that Helm sees. Argument: a list of
 the containers of such a pod have. */ -}}
 {{- define "holdfast.earlierPodsMayHave" -}}
 {{- $context := first . -}}
-{{- $may := dig "spareRights" true $context.Values.spiderpoolAgent -}}
+{{- $may := $context.Values.spiderpoolAgent.spareRights -}}
 {{- if not $may -}}
 {{- range (lookup "v1" "Pod" $context.Release.Namespace "").items -}}
 {{- if and (eq (dig "metadata" "labels" "app.kubernetes.io/name" "" .) "holdfast") (contains (last $) (toJson .spec.containers)) }}{{ $may = true }}{{ end -}}

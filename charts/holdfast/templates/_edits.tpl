@@ -23,20 +23,17 @@ keep-edits.yaml do the remainder: package internal/kube/helmedits explains it.
 {{- end }}
 
 {{- /* Copies the edits from the map `stored` into the map `fields`, and appends their paths to `found.paths`.
-`recorded` has the chart's earlier values. Earlier charts recorded none (`hasRecord`): a field then counts as
-edited if it is not among those that Helm manages (`owned`). `path` names the map. */ -}}
+`recorded` has the chart's earlier values. `path` names the map. */ -}}
 {{- define "holdfast.copyEdits" -}}
 {{- range $name, $value := .fields -}}
 {{- $stored := get $.stored $name -}}
 {{- $recorded := get $.recorded $name -}}
-{{- $owned := get $.owned (print "f:" $name) -}}
 {{- $path := print $.path $name -}}
 {{- if and (kindIs "map" $value) (kindIs "map" $stored) -}}
 {{- include "holdfast.copyEdits" (dict "fields" $value "stored" $stored "recorded" (kindIs "map" $recorded | ternary $recorded dict)
-  "owned" ($owned | default dict) "hasRecord" $.hasRecord "found" $.found "path" (print $path ".")) -}}
+  "found" $.found "path" (print $path ".")) -}}
 {{- else -}}
 {{- $unchanged := and (hasKey $.recorded $name) (eq (toJson $recorded) (toJson $value)) -}}
-{{- if not $.hasRecord }}{{ $unchanged = and (hasKey $.stored $name) (not (kindIs "map" $owned)) }}{{ end -}}
 {{- if and $unchanged (ne (toJson $stored) (toJson $value)) -}}
 {{- if hasKey $.stored $name }}{{ $_ := set $.fields $name $stored }}{{ else }}{{ $_ := unset $.fields $name }}{{ end -}}
 {{- $_ := set $.found "paths" (append $.found.paths $path) -}}
@@ -58,17 +55,15 @@ Helm's apply `needsJobs`. Argument: a dict of `context` and `object`, which foll
 {{- end -}}
 {{- $annotations := dig "metadata" "annotations" dict $stored -}}
 {{- $needsJobs := hasKey $annotations "holdfast.dev/pending-edits" -}}
-{{- $owned := dict -}}
 {{- range dig "metadata" "managedFields" list $stored -}}
-{{- $managed := .fieldsV1 | default dict -}}
-{{- if contains "helm" (.manager | default "") }}{{ $owned = merge $owned $managed }}
-{{- else if regexMatch "\"f:(spec|helm.sh/chart|holdfast.dev/routed)\"" (toJson $managed) }}{{ $needsJobs = true }}{{ end -}}
+{{- $isHelm := contains "helm" (.manager | default "") -}}
+{{- if and (not $isHelm) (regexMatch "\"f:(spec|helm.sh/chart|holdfast.dev/routed)\"" (toJson .fieldsV1)) }}{{ $needsJobs = true }}{{ end -}}
 {{- end -}}
 {{- $recorded := get $annotations "holdfast.dev/chart-fields" | fromJson -}}
 {{- $found := dict "paths" list -}}
 {{- $edited := deepCopy $fields -}}
 {{- if $stored -}}
-{{- include "holdfast.copyEdits" (dict "fields" $edited "stored" $stored "recorded" $recorded "hasRecord" (hasKey $recorded "spec") "owned" $owned "found" $found "path" "") -}}
+{{- include "holdfast.copyEdits" (dict "fields" $edited "stored" $stored "recorded" $recorded "found" $found "path" "") -}}
 {{- end -}}
 {{- if $found.paths -}}
 {{- if include "holdfast.appliesOnServer" .context }}{{ $fields = $edited }}{{ else }}{{ $needsJobs = true }}{{ end -}}

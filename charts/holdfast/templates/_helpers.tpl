@@ -103,12 +103,7 @@ Without Multus, it also maintains Holdfast's file in a CNI directory that anothe
 
 {{- /* The name of the network whose pods all nodes have routes to, or empty. */ -}}
 {{- define "holdfast.routedNetwork" -}}
-{{- if and (include "holdfast.pointToPoint" .) (dig "routes" true .Values.cni) }}{{ .Values.cni.name }}{{ end -}}
-{{- end }}
-
-{{- /* Namespace and name of Cilium's ConfigMap. */ -}}
-{{- define "holdfast.ciliumConfigMap" -}}
-{{- .Values.global.ciliumConfigMap | default "kube-system/cilium-config" -}}
+{{- if and (include "holdfast.pointToPoint" .) .Values.cni.routes }}{{ .Values.cni.name }}{{ end -}}
 {{- end }}
 
 {{- /* "true" if an object of the chart is to be installed: it does not exist yet, or this
@@ -144,32 +139,11 @@ and no cluster serves apps/v1beta1 any more. Argument: a dict of `context` and `
 {{- end -}}
 {{- end }}
 
-{{- /* The SpiderCoordinator of the chart. `helm upgrade --reuse-values` may pass values
-without `coordinator`. These are the defaults of values.yaml. */ -}}
-{{- define "holdfast.coordinator" -}}
-{{- $defaults := dict "enabled" true "name" "default" "mode" "auto" "podCIDRType" "auto" "tunePodRoutes" true "hijackCIDR" (list "169.254.0.0/16") "vethMTU" 1500 -}}
-{{- .Values.coordinator | default $defaults | toJson -}}
-{{- end }}
-
-{{- /* spiderpoolController, as JSON. `helm upgrade --reuse-values` may pass values without it or
-without some of its keys. These are the defaults of values.yaml. */ -}}
-{{- define "holdfast.controller" -}}
-{{- $defaults := dict "httpPort" 5720 "debug" (dict "logLevel" "info") "priorityClassName" "system-cluster-critical" -}}
-{{- $_ := set $defaults "resources" (dict "requests" (dict "cpu" "20m" "memory" "64Mi") "limits" (dict "cpu" "1" "memory" "1024Mi")) -}}
-{{- $_ := set $defaults "nodeSelector" (dict "kubernetes.io/os" "linux") -}}
-{{- $_ := set $defaults "tolerations" (list (dict "operator" "Exists")) -}}
-{{- $given := .Values.spiderpoolController | default dict -}}
-{{- $all := dict -}}
-{{- range $key, $value := $defaults }}{{ $_ := set $all $key $value }}{{ end -}}
-{{- range $key, $value := $given }}{{ $_ := set $all $key $value }}{{ end -}}
-{{- $all | toJson -}}
-{{- end }}
-
 {{- /* The nodes that run the controller, in a word: `named` by the administrator, those of the
 `control-plane`, `any` because the cluster has none of these, `none` because it has no nodes yet,
 or `unknown` because Helm asks no cluster (`helm template`). */ -}}
 {{- define "holdfast.trustedNodes" -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
+{{- $controller := .Values.spiderpoolController -}}
 {{- $named := or (omit ($controller.nodeSelector | default dict) "kubernetes.io/os") (dig "nodeAffinity" dict ($controller.affinity | default dict)) -}}
 {{- $found := "unknown" -}}
 {{- if lookup "v1" "Namespace" "" "kube-system" }}{{ $found = "none" }}{{ end -}}
@@ -181,17 +155,13 @@ or `unknown` because Helm asks no cluster (`helm template`). */ -}}
 {{- end }}
 
 {{- /* Where pods with the rights of the cluster's duties run: a part of a pod's spec. Argument: a
-dict of `context` and `nodes`, the result of holdfast.trustedNodes, or `nowhere`. */ -}}
+dict of `context` and `nodes`, the result of holdfast.trustedNodes. */ -}}
 {{- define "holdfast.onTrustedNodes" -}}
-{{- $controller := include "holdfast.controller" .context | fromJson -}}
-{{- $affinity := $controller.affinity | default dict -}}
+{{- $controller := .context.Values.spiderpoolController -}}
+{{- $affinity := $controller.affinity | default dict | deepCopy -}}
 {{- $tolerations := $controller.tolerations -}}
-{{- $role := "node-role.kubernetes.io/control-plane" -}}
-{{- $labels := list (dict "key" $role "operator" "Exists") -}}
-{{- /* A kubelet can give its Node almost any label, but no Node both has and lacks one. */ -}}
-{{- if eq .nodes "nowhere" }}{{ $labels = append $labels (dict "key" $role "operator" "DoesNotExist") }}{{ end -}}
-{{- $term := dict "matchExpressions" $labels -}}
-{{- if eq .nodes "control-plane" "nowhere" -}}
+{{- $term := dict "matchExpressions" (list (dict "key" "node-role.kubernetes.io/control-plane" "operator" "Exists")) -}}
+{{- if eq .nodes "control-plane" -}}
 {{- $_ := set $affinity "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" (list $term))) -}}
 {{- else if eq .nodes "unknown" -}}
 {{- $_ := set $affinity "nodeAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "preference" $term))) -}}
@@ -225,15 +195,15 @@ planes, and of new nodes, which may wait for Holdfast. Argument: the tolerations
 {{- end }}
 
 {{- /* The annotations by which a Prometheus finds pods, if they are wanted. Arguments: `of`, the
-values of agent or controller, `secure` for metrics with authorization, and their default `port`. */ -}}
+values of agent or controller, and `secure` for metrics with authorization. */ -}}
 {{- define "holdfast.scrape" -}}
-{{- if dig "prometheus" "enabled" false .of -}}
+{{- if .of.prometheus.enabled -}}
 prometheus.io/scrape: "true"
 prometheus.io/path: /metrics
 {{- if .secure }}
 prometheus.io/scheme: https
 {{- end }}
-prometheus.io/port: {{ .secure | ternary (dig "prometheus" "port" .port .of) .of.httpPort | int | quote }}
+prometheus.io/port: {{ .secure | ternary .of.prometheus.port .of.httpPort | int | quote }}
 {{- end -}}
 {{- end }}
 
@@ -276,8 +246,7 @@ holdfast.onTrustedNodes. */ -}}
 {{- end }}
 
 {{- /* The spec of a job that runs a command of holdfast on a trusted node. Arguments: `context`,
-`nodes`, the result of holdfast.trustedNodes, `name`, and the `args`, or the `command` in the
-environment, which earlier images ignore, or a whole `env`. */ -}}
+`nodes`, the result of holdfast.trustedNodes, `name` and `args`. */ -}}
 {{- define "holdfast.job" -}}
 backoffLimit: 6
 ttlSecondsAfterFinished: 3600
@@ -303,16 +272,7 @@ template:
         image: {{ include "holdfast.image" (list .context .context.Values.image) }}
         imagePullPolicy: {{ .context.Values.image.pullPolicy }}
         command: [/usr/local/bin/holdfast]
-        {{- with .args }}
-        args: [{{ join ", " . }}]
-        {{- end }}
-        {{- with .command | empty | ternary .env (dict "HOLDFAST_COMMAND" .command) }}
-        env:
-          {{- range $name, $value := . }}
-          - name: {{ $name }}
-            value: {{ $value | quote }}
-          {{- end }}
-        {{- end }}
+        args: {{ toJson .args }}
         securityContext: {{- include "holdfast.securityContext" .context | nindent 10 }}
         resources:
           requests: {cpu: 10m, memory: 32Mi}

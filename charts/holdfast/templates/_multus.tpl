@@ -66,7 +66,7 @@ directories that its container `mounts` at their paths on the node. A plugin may
 beside its own, or to one of the platform's. A snap has a link to the directory of its revision, and a mount
 through that link would stay at the old one. */ -}}
 {{- define "holdfast.multusDaemonPaths" -}}
-{{- $given := .Values.multus.multusCNI.daemon | default dict -}}
+{{- $given := .Values.multus.multusCNI.daemon -}}
 {{- $platform := get (.Files.Get "platforms.yaml" | fromYaml) (.Values.platform | default "") | default dict -}}
 {{- $further := without ($given.pluginHostPaths | default list | uniq) .Values.global.cniBinHostPath -}}
 {{- $beside := regexReplaceAll "/current/.*" (dir .Values.global.cniBinHostPath) "" -}}

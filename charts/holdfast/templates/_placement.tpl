@@ -1,7 +1,7 @@
 {{- /* "true" if the controller deletes misplaced pods, and otherwise empty. Their successors need the webhook. */ -}}
 {{- define "holdfast.replacesPods" -}}
-{{- $controller := include "holdfast.controller" . | fromJson }}
-{{- if and .Values.spiderpoolAgent.webhookPort (dig "podNodeAffinity" "enabled" true $controller) (dig "podNodeAffinity" "replacePods" true $controller) }}true{{ end }}
+{{- $controller := .Values.spiderpoolController }}
+{{- if and .Values.spiderpoolAgent.webhookPort $controller.podNodeAffinity.enabled $controller.podNodeAffinity.replacePods }}true{{ end }}
 {{- end }}
 
 {{- /* The annotations of which a pod needs one to get node affinity, as a list in CEL. */ -}}

@@ -45,7 +45,7 @@ is a single node of a small one. */ -}}
 
 {{- /* "true" if the administrator replaces the pods of agents and Multus by hand, or empty. */ -}}
 {{- define "holdfast.onDelete" -}}
-{{- if eq (dig "type" "" (.Values.spiderpoolAgent.updateStrategy | default dict)) "OnDelete" }}true{{ end -}}
+{{- if eq .Values.spiderpoolAgent.updateStrategy.type "OnDelete" }}true{{ end -}}
 {{- end }}
 
 {{- /* How a DaemonSet of all nodes is upgraded: a part of its spec. Argument: a dict of `context`, and `surge` if

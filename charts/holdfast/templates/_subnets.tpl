@@ -1,27 +1,22 @@
 {{- /*
-The settings for SpiderSubnets, as JSON with the keys of subnets.yml. `helm upgrade --reuse-values` may pass
-the values of an earlier release, which lack them, so the defaults of values.yaml are repeated here.
+The settings for SpiderSubnets, as JSON with the keys of subnets.yml.
 
 Spiderpool's charts before 1.0 have other names for two values. Subnets are off if the value of either name
 is false. An older name gives the number of spare addresses only while today's has its default.
 internal/feature/takeover/settings.go reads the values by the same rules.
 */ -}}
 {{- define "holdfast.subnets" -}}
-{{- $values := .Values.ipam.spiderSubnet | default dict }}
-{{- $enabled := and (dig "enable" true $values) (dig "enableSpiderSubnet" true .Values.ipam) }}
-{{- $spare := dig "autoPool" "defaultRedundantIPNumber" 1 $values | int }}
+{{- $values := .Values.ipam.spiderSubnet }}
+{{- $enabled := and $values.enable (dig "enableSpiderSubnet" true .Values.ipam) }}
+{{- $spare := int $values.autoPool.defaultRedundantIPNumber }}
 {{- range list .Values.ipam .Values.clusterDefaultPool }}
 {{- if eq $spare 1 }}{{ $spare = dig "subnetDefaultFlexibleIPNumber" 1 . | int }}{{ end }}
 {{- end }}
-{{- $kruise := list
-  (dict "apiVersion" "apps.kruise.io/v1alpha1" "kind" "CloneSet" "resource" "clonesets" "maxSurge" ".spec.updateStrategy.maxSurge")
-  (dict "apiVersion" "apps.kruise.io/v1beta1" "kind" "StatefulSet" "resource" "statefulsets")
-}}
 {{- toJson (dict
   "enableSpiderSubnet" $enabled
-  "enableAutoPoolForApplication" (and $enabled (dig "autoPool" "enable" true $values))
+  "enableAutoPoolForApplication" (and $enabled $values.autoPool.enable)
   "clusterSubnetAutoPoolDefaultRedundantIPNumber" $spare
-  "autoPoolOwners" (dig "autoPool" "owners" $kruise $values | default list)
+  "autoPoolOwners" ($values.autoPool.owners | default list)
 ) }}
 {{- end }}
 

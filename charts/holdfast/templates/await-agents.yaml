@@ -7,7 +7,7 @@ In a cluster without nodes there is nothing to wait for.
 */ -}}
 {{- $nodes := include "holdfast.trustedNodes" . }}
 {{- if ne $nodes "none" }}
-{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "await-agents" "command" (printf "await-agents --namespace=%s" .Release.Namespace)) }}
+{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "await-agents" "args" (list "await-agents" (printf "--namespace=%s" .Release.Namespace))) }}
 {{- $name := "holdfast-await-agents" }}
 {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade,post-rollback" "helm.sh/hook-weight" "1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $meta := dict "labels" (include "holdfast.labels" . | fromYaml) "annotations" $hook }}

@@ -1,3 +1,7 @@
+{{- /*
+During an upgrade or a rollback, pods of both releases read these files whenever they start, and refuse a key that
+they do not know. So no key moves to another file, and a new setting is a flag, or goes into a new file.
+*/ -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -17,27 +21,24 @@ data:
     coolDown: {{ .Values.ipam.coolDown }}
     holdDown: {{ .Values.ipam.holdDown }}
     endpoints: {{ .Values.ipam.endpoints }}
-    ciliumConfigMap: {{ include "holdfast.ciliumConfigMap" . }}
+    ciliumConfigMap: {{ .Values.global.ciliumConfigMap }}
     gc:
       interval: {{ int .Values.ipam.gc.gcAll.intervalInSecond }}s
       zombieOnReadyNode: {{ .Values.ipam.gc.statelessPod.zombieOnReadyNode }}
       delay: {{ int .Values.ipam.gc.gcDeletingTimeOutPodDelay }}s
     clusterNetwork: {{ with .Values.multus.multusCNI.defaultCniCRName }}{{ printf "%s/%s" $.Release.Namespace . | quote }}{{ else }}""{{ end }}
-  # Agents of earlier releases refuse keys in conf.yml that they do not know, and do not
-  # read this file.
   settings.yml: |
     stableOwners: {{ .Values.ipam.stableOwners | default list | toJson }}
-    enableLinkDetection: {{ dig "enableLinkDetection" true .Values.ipam }}
+    enableLinkDetection: {{ .Values.ipam.enableLinkDetection }}
     pluginNamespaces: {{ .Values.multus.pluginNamespaces | default list | join "," | quote }}
     routedNetwork: {{ include "holdfast.routedNetwork" . | quote }}
     sharedNamespaces: {{ .Values.multus.sharedNamespaces | default list | join "," | quote }}
-    podResourceInject: {{ dig "podResourceInject" "enabled" false (include "holdfast.controller" . | fromJson) }}
-  # Earlier releases do not read this file.
+    podResourceInject: {{ .Values.spiderpoolController.podResourceInject.enabled }}
   subnets.yml: |
     {{- include "holdfast.subnets" . | nindent 4 }}
   # Only `kubectl holdfast why` reads this file.
   scheduling.yml: |
-    podNodeAffinity: {{ and (dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson)) (not (empty .Values.spiderpoolAgent.webhookPort)) }}
+    podNodeAffinity: {{ and .Values.spiderpoolController.podNodeAffinity.enabled (not (empty .Values.spiderpoolAgent.webhookPort)) }}
     replacePods: {{ include "holdfast.replacesPods" . | default "false" }}
   {{- if include "holdfast.ownConf" . }}
   cni.conflist: |

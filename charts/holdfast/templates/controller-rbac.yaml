@@ -34,13 +34,13 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
-  {{- if or .Values.spiderpoolAgent.webhookPort (dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson)) }}
+  {{- if or .Values.spiderpoolAgent.webhookPort .Values.spiderpoolController.podNodeAffinity.enabled }}
   # A new pod's namespace and networks may name the pools that decide its node affinity, and the warnings about its workload.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
   {{- end }}
-  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  {{- if .Values.spiderpoolController.podNodeAffinity.enabled }}
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]
@@ -163,7 +163,7 @@ rules:
     verbs: [list]
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [kubeadm-config, kube-flannel-cfg, {{ include "holdfast.ciliumConfigMap" . | base }}]
+    resourceNames: [kubeadm-config, kube-flannel-cfg, {{ .Values.global.ciliumConfigMap | base }}]
     verbs: [get]
   # SpiderMultusConfigs are validated by the webhook, and rendered if that is enabled.
   - apiGroups: [spiderpool.spidernet.io]
@@ -196,7 +196,7 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
-  {{- if dig "noNetworkEvents" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  {{- if .Values.spiderpoolController.noNetworkEvents.enabled }}
   # A kubelet's event says why a pod got no network.
   - apiGroups: [""]
     resources: [events]

@@ -4,10 +4,9 @@ the webhook. Each node's agent starts pods without it.
 
 A DaemonSet runs it on the trusted nodes. If Helm asks no cluster and the values name no nodes, it is unknown
 whether there is a control plane, and a DaemonSet cannot prefer one. A Deployment then runs the controller.
-The DaemonSet stays, without pods, because `kubectl apply` and Argo CD without pruning delete no object, and
-would leave an earlier release's controller on every node.
 */ -}}
 {{- $nodes := include "holdfast.trustedNodes" . -}}
+{{- if ne $nodes "unknown" -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -24,9 +23,8 @@ spec:
       # Pods start without a controller. More than half keeps a node that is down from stalling the rollout.
       maxUnavailable: 51%
   template:
-    {{- include "holdfast.controllerPod" (dict "context" . "nodes" (eq $nodes "unknown" | ternary "nowhere" $nodes)) | nindent 4 }}
-{{- if eq $nodes "unknown" }}
----
+    {{- include "holdfast.controllerPod" (dict "context" . "nodes" $nodes) | nindent 4 }}
+{{- else -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -47,16 +45,14 @@ spec:
     {{- include "holdfast.controllerPod" (dict "context" . "nodes" $nodes) | nindent 4 }}
 {{- end }}
 
-{{- /* The webhook's port is not declared. In an upgrade the node's agent may still have it, and the scheduler
-would wait for the end of that agent. */ -}}
 {{- define "holdfast.controllerPorts" -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
+{{- $controller := .Values.spiderpoolController -}}
 ports:
   - name: http
     containerPort: {{ int $controller.httpPort }}
   {{- if .Values.global.metricsAuthorization }}
   - name: metrics
-    containerPort: {{ dig "prometheus" "port" 5721 $controller | int }}
+    containerPort: {{ $controller.prometheus.port | int }}
   {{- end }}
 {{- end }}
 
@@ -66,9 +62,9 @@ ports:
 {{- $isScheduled := eq $nodes "unknown" -}}
 {{- with .context -}}
 {{- $agent := .Values.spiderpoolAgent -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
+{{- $controller := .Values.spiderpoolController -}}
 {{- $probed := $isScheduled | ternary (int $controller.httpPort) "http" -}}
-{{- $annotations := $controller.podAnnotations | default dict -}}
+{{- $annotations := $controller.podAnnotations | default dict | deepCopy -}}
 {{- /* The autoscaler would never remove the node of a pod in kube-system, or with a hostPath. */ -}}
 {{- if $isScheduled }}{{ $annotations = merge $annotations (dict "cluster-autoscaler.kubernetes.io/safe-to-evict" "true") }}{{ end -}}
 metadata:
@@ -77,7 +73,7 @@ metadata:
   annotations:
     # The controller reads its configuration only at the start.
     checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
-    {{- with include "holdfast.scrape" (dict "of" $controller "secure" .Values.global.metricsAuthorization "port" 5721) }}
+    {{- with include "holdfast.scrape" (dict "of" $controller "secure" .Values.global.metricsAuthorization) }}
     {{- . | nindent 4 }}
     {{- end }}
     {{- with $annotations }}
@@ -123,31 +119,26 @@ spec:
         - --config=/etc/holdfast/conf.yml
         - --http-address=:{{ int $controller.httpPort }}
         {{- if .Values.global.metricsAuthorization }}
-        - --metrics-address=:{{ dig "prometheus" "port" 5721 $controller | int }}
+        - --metrics-address=:{{ $controller.prometheus.port | int }}
         {{- end }}
         {{- if $agent.webhookPort }}
         - --webhook-address=:{{ $agent.webhookPort }}
         {{- end }}
-        - --log-level={{ dig "logLevel" "info" ($controller.debug | default dict) }}
+        - --log-level={{ $controller.debug.logLevel }}
+        - --replace-pods={{ include "holdfast.replacesPods" . | default "false" }}
+        - --endpoint-slices={{ $controller.endpointSlices.enabled }}
+        - --explain-refusals={{ $controller.noNetworkEvents.enabled }}
+        {{- if and .Values.cni.install (eq .Values.cni.type "macvlan") }}
+        # NetworkPolicies do not cover eth0 in this network.
+        - {{ print "--underlay-network=" .Values.cni.name | quote }}
+        {{- end }}
       env:
-        # An older image ignores these variables, and would refuse a flag or a key in the ConfigMap.
-        - name: HOLDFAST_REPLACE_PODS
-          value: {{ include "holdfast.replacesPods" . | default "false" | quote }}
-        - name: HOLDFAST_ENDPOINT_SLICES
-          value: {{ dig "endpointSlices" "enabled" true $controller | quote }}
-        - name: HOLDFAST_EXPLAIN_REFUSALS
-          value: {{ dig "noNetworkEvents" "enabled" true $controller | quote }}
         - name: NODE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-        {{- if and .Values.cni.install (eq .Values.cni.type "macvlan") }}
-        # NetworkPolicies do not cover eth0 in this network.
-        - name: HOLDFAST_UNDERLAY_NETWORK
-          value: {{ .Values.cni.name | quote }}
-        {{- end }}
       {{- if not $isScheduled }}
       {{- include "holdfast.controllerPorts" . | nindent 6 }}
       {{- end }}

@@ -1,5 +1,5 @@
 {{- define "holdfast.coordinatorObject" -}}
-{{- $c := include "holdfast.coordinator" . | fromJson -}}
+{{- $c := .Values.coordinator -}}
 {{- if and $c.enabled (include "holdfast.owns" (dict "context" . "kind" "SpiderCoordinator" "name" $c.name)) }}
 apiVersion: spiderpool.spidernet.io/v2beta1
 kind: SpiderCoordinator

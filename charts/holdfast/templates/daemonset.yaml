@@ -1,10 +1,8 @@
 {{- $agent := .Values.spiderpoolAgent -}}
 {{- $ownConf := include "holdfast.ownConf" . -}}
-{{- $netns := $agent.netnsHostPath | default "/var/run/netns" -}}
-{{- /* `helm upgrade --reuse-values` passes values without it, and may pass an earlier image that does
-not have the command. */ -}}
-{{- $network := $agent.nodeNetwork | default dict -}}
-{{- $dranet := and (.Values.dranet).enabled ((.Values.dranet).socketHostPath | default "/run/holdfast/dranet.sock") -}}
+{{- $netns := $agent.netnsHostPath -}}
+{{- $network := $agent.nodeNetwork -}}
+{{- $dranet := and .Values.dranet.enabled .Values.dranet.socketHostPath -}}
 {{- $files := (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data -}}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -24,7 +22,7 @@ spec:
         app.kubernetes.io/component: agent
       annotations:
         {{- include "holdfast.fileAnnotations" $files | nindent 8 }}
-        {{- with include "holdfast.scrape" (dict "of" $agent "secure" .Values.global.metricsAuthorization "port" 5711) }}
+        {{- with include "holdfast.scrape" (dict "of" $agent "secure" .Values.global.metricsAuthorization) }}
         {{- . | nindent 8 }}
         {{- end }}
         {{- with $agent.podAnnotations }}
@@ -69,12 +67,9 @@ spec:
             {{- if $ownConf }}
             - --conf=/etc/holdfast/cni.conflist
             {{- end }}
-          {{- if dig "installCNI" true (.Values.plugins | default dict) }}
-          env:
-            # Not a flag: an earlier image, which some upgrades leave in the values, would refuse it.
-            - name: HOLDFAST_REFERENCE_PLUGINS
-              value: /usr/local/lib/cni
-          {{- end }}
+            {{- if .Values.plugins.installCNI }}
+            - --reference-plugins=/usr/local/lib/cni
+            {{- end }}
           securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 16Mi}
@@ -117,22 +112,16 @@ spec:
             - --config=/etc/holdfast/conf.yml
             - --http-address=:{{ $agent.httpPort }}
             {{- if .Values.global.metricsAuthorization }}
-            - --metrics-address=:{{ dig "prometheus" "port" 5711 $agent }}
+            - --metrics-address=:{{ $agent.prometheus.port }}
             {{- end }}
             - --log-level={{ $agent.debug.logLevel }}
-          env:
-            # Not a flag: an image without roles, which some upgrades leave in the values, would
-            # refuse it, and start no pods.
-            - name: HOLDFAST_ROLE
-              value: node
             {{- if $network.enabled }}
-            - name: HOLDFAST_NODE_NETWORK
-              value: /run/holdfast/node-network.sock
+            - --node-network=/run/holdfast/node-network.sock
             {{- end }}
             {{- with $dranet }}
-            - name: HOLDFAST_DRANET_SOCKET
-              value: {{ print "/run/dranet/" (base .) | quote }}
+            - {{ print "--dranet-socket=/run/dranet/" (base .) | quote }}
             {{- end }}
+          env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_NAME
@@ -144,7 +133,7 @@ spec:
               containerPort: {{ $agent.httpPort }}
             {{- if .Values.global.metricsAuthorization }}
             - name: metrics
-              containerPort: {{ dig "prometheus" "port" 5711 $agent }}
+              containerPort: {{ $agent.prometheus.port }}
             {{- end }}
           startupProbe:
             httpGet: {path: /healthz, port: http}
@@ -195,11 +184,9 @@ spec:
           args:
             - --socket=/run/holdfast/node-network.sock
             - --netns-dir={{ $netns }}
-          {{- if $agent.tuneSysctlConfig }}
-          env:
-            - name: HOLDFAST_TUNE_SYSCTLS
-              value: "true"
-          {{- end }}
+            {{- if $agent.tuneSysctlConfig }}
+            - --tune-sysctls
+            {{- end }}
           securityContext: {{- include "holdfast.networkSecurityContext" . | nindent 12 }}
           {{- with $network.resources }}
           resources: {{- toYaml . | nindent 12 }}
@@ -213,8 +200,6 @@ spec:
               mountPath: {{ $netns }}
               mountPropagation: HostToContainer
               readOnly: true
-            # Where it looks without a flag: an image of an earlier release, which some upgrades
-            # leave in the values, would refuse one.
             - name: requests
               mountPath: /var/run/spidernet/coordinator
               readOnly: true

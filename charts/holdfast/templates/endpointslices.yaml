@@ -2,7 +2,7 @@
 The controller writes EndpointSlices for Services with the annotation holdfast.dev/endpoints-of. Whoever writes
 a slice decides where a Service's traffic goes, and RBAC cannot limit that right to some slices. Two policies do.
 */ -}}
-{{- if dig "endpointSlices" "enabled" true (include "holdfast.controller" . | fromJson) }}
+{{- if .Values.spiderpoolController.endpointSlices.enabled }}
 {{- $name := "holdfast-endpointslices" }}
 {{ include "holdfast.policyHead" (dict "context" . "name" $name "account" "holdfast-controller") }}
   matchConstraints:

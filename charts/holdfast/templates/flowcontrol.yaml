@@ -2,11 +2,9 @@
 The requests of a pod's start get their own share of each API server. They would otherwise share one with the
 scheduler and Kubernetes' controllers, and their queues with all accounts of kube-system. No pod start waits
 for the controller, so its requests stay there.
-
-`helm upgrade --reuse-values` may pass values without `flowControl`. These are the defaults of values.yaml.
 */ -}}
-{{- $values := .Values.flowControl | default dict }}
-{{- if dig "enabled" true $values }}
+{{- $values := .Values.flowControl }}
+{{- if $values.enabled }}
 {{- $accounts := list "holdfast" }}
 {{- with .Values.multus.multusCNI }}
 {{- /* The thick plugin's daemon has the account of the installer. */}}
@@ -20,7 +18,7 @@ metadata:
 spec:
   type: Limited
   limited:
-    nominalConcurrencyShares: {{ dig "shares" 48 $values | int }}
+    nominalConcurrencyShares: {{ int $values.shares }}
     lendablePercent: 50
     limitResponse:
       type: Queue

@@ -10,7 +10,7 @@ An installation has no job there, nor for tools such as Argo CD, which apply the
 {{- $nodes := include "holdfast.trustedNodes" . }}
 {{- $hasNodes := and (lookup "v1" "Namespace" "" "kube-system") (ne $nodes "none") }}
 {{- if or .Release.IsUpgrade $hasNodes }}
-{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "install-crds" "env" (dict "HOLDFAST_COMMAND" "install-crds" "HOLDFAST_REFUSE_LOSSES" .Release.IsInstall)) }}
+{{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "install-crds" "args" (list "install-crds" (printf "--refuse-losses=%t" .Release.IsInstall))) }}
 {{- $name := "holdfast-install-crds" }}
 {{- $meta := dict "labels" (include "holdfast.labels" . | fromYaml) }}
 {{- if ne $nodes "none" }}

@@ -69,10 +69,10 @@ subjects:
     name: {{ $name }}
     namespace: {{ .Release.Namespace }}
 {{- end }}
-{{- /* The kubelet would expand a dollar sign in the variable. */}}
+{{- /* The kubelet would expand a dollar sign in the argument. */}}
 {{- $text := toJson $manifests | replace "$" "\\u0024" }}
 {{- range $command, $events := dict "save-edits" $before "restore-edits" $after }}
-{{- $job := include "holdfast.job" (dict "context" $ "nodes" $nodes "name" "edits" "env" (dict "HOLDFAST_HOOK" $command "HOLDFAST_CHART_OBJECTS" $text)) }}
+{{- $job := include "holdfast.job" (dict "context" $ "nodes" $nodes "name" "edits" "args" (list $command (print "--objects=" $text))) }}
 {{- $_ := set $hook "helm.sh/hook" $events }}
 {{- $_ := set $hook "helm.sh/hook-weight" "-2" }}
 ---

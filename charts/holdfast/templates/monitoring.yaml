@@ -2,10 +2,10 @@
 What a Prometheus operator and Grafana's sidecar take. monitoring/ has the same rules and the
 same dashboard as files for others.
 */ -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
+{{- $controller := .Values.spiderpoolController -}}
 {{- $secure := .Values.global.metricsAuthorization -}}
 {{- range $name, $of := dict "agent" .Values.spiderpoolAgent "controller" $controller -}}
-{{- $monitor := dig "prometheus" "serviceMonitor" dict $of -}}
+{{- $monitor := $of.prometheus.serviceMonitor -}}
 {{- if $monitor.install }}
 {{- if and $secure (not $monitor.authorization) }}{{ fail (printf "%s.prometheus.serviceMonitor.install=true and global.metricsAuthorization=true: write into serviceMonitor.authorization the token of an account that may get /metrics, such as {credentials: {name: prometheus-token, key: token}}" (eq $name "agent" | ternary "spiderpoolAgent" "spiderpoolController")) }}{{ end }}
 ---
@@ -42,7 +42,7 @@ spec:
       {{- end }}
 {{- end }}
 {{- end }}
-{{- $rule := dig "prometheus" "prometheusRule" dict .Values.spiderpoolAgent -}}
+{{- $rule := .Values.spiderpoolAgent.prometheus.prometheusRule -}}
 {{- if not $rule.install }}{{ $rule = dig "prometheus" "prometheusRule" dict $controller }}{{ end -}}
 {{- if $rule.install }}
 ---
@@ -63,7 +63,7 @@ spec:
     {{- (.Files.Get "monitoring/spiderpool-names.yaml" | fromYaml).groups | toYaml | nindent 4 }}
     {{- end }}
 {{- end }}
-{{- $dashboard := .Values.grafanaDashboard | default dict -}}
+{{- $dashboard := .Values.grafanaDashboard -}}
 {{- if $dashboard.install }}
 ---
 apiVersion: v1

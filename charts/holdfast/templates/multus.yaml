@@ -9,9 +9,8 @@
 {{- $shared := .Values.multus.sharedNamespaces | default list | join "," -}}
 {{- $installer := printf "%s-installer" $multus.name -}}
 {{- $thick := eq (include "holdfast.multusType" .) "thick" -}}
-{{- $netns := .Values.spiderpoolAgent.netnsHostPath | default "/var/run/netns" -}}
+{{- $netns := .Values.spiderpoolAgent.netnsHostPath -}}
 {{- $paths := include "holdfast.multusDaemonPaths" . | fromJson -}}
-{{- $installed := include "holdfast.installedMultus" . | fromJson -}}
 {{- $plugin := "/var/lib/multus/multus" -}}
 {{- $backlog := include "holdfast.multusStatusBacklog" . -}}
 {{- range list $multus.name $installer }}
@@ -141,11 +140,11 @@ subjects:
     namespace: {{ $.Release.Namespace }}
 {{- end }}
 {{- /* The plugin on the node passes the settings of networks on. The daemon ends unless it makes a configuration from
-another one: it makes one from its own file, and nothing reads it. Daemons of earlier releases have no copy of
-that file, so the thin plugin has it too. */}}
+another one: it makes one from its own file, and nothing reads it. */}}
 {{- $daemon := dict "cniVersion" "1.0.0" "chrootDir" "/hostroot" "socketDir" "/hostroot/run/multus" "cniDir" "/hostroot/var/lib/cni/multus" "confDir" "/hostroot/etc/cni/multus/net.d" "logToStderr" true "cniConfigDir" "/dev/shm" "multusAutoconfigDir" "/etc/multus" "multusMasterCNI" "daemon.json" }}
 {{- with $multus.log.logLevel }}{{ $_ := set $daemon "logLevel" . }}{{ end }}
-{{- $files := dict "daemon.json" (toPrettyJson $daemon) }}
+{{- $files := dict }}
+{{- if $thick }}{{ $_ := set $files "daemon.json" (toPrettyJson $daemon) }}{{ end }}
 {{- if eq $delegates "ours" }}
 {{- $_ := set $files "default-network.conflist" (include "holdfast.conflist" .) }}
 {{- else if eq $delegates "named" }}
@@ -178,7 +177,7 @@ metadata:
 spec:
   selector:
     matchLabels: {{- include "holdfast.multusSelector" . | nindent 6 }}
-  # The thin plugin surges, because pods of the first release remove the configuration when they end. The
+  # The thin plugin surges, so that the old pod, and a daemon in it, serves its node until the new one works. The
   # thick one cannot: two daemons would listen on the same socket.
   {{- include "holdfast.rollout" (dict "context" . "surge" (not $thick)) | nindent 2 }}
   template:
@@ -221,11 +220,14 @@ spec:
           image: {{ include "holdfast.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/usr/local/bin/holdfast]
+          args:
+            - multus-wait
+            - --conf-dir={{ $confDir }}
+            - --namespace={{ .Release.Namespace }}
+            - --account={{ $multus.name }}
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            - name: HOLDFAST_CHECK
-              value: {{ printf "multus-wait --conf-dir=%s --namespace=%s --account=%s" $confDir .Release.Namespace $multus.name | quote }}
           securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 24Mi}
@@ -353,50 +355,37 @@ spec:
             - --namespace={{ .Release.Namespace }}
             - --daemonset={{ $multus.name }}
             - --account={{ $multus.name }}
-            {{- /* An earlier image would write the configuration without the plugin. That is harmless only on nodes that
-            have the plugin from an earlier release. For a new installation, this flag makes such an image fail. */}}
-            {{- if and (lookup "v1" "Namespace" "" "kube-system") (or (not $installed) (contains "--plugin=" (toJson $installed))) }}
             - --plugin={{ $plugin }}
+            - --state=/run/multus/state
+            {{- if eq $delegates "ours" }}
+            - --bin-dir=/host/opt/cni/bin
+            {{- end }}
+            # The binary of a service mesh's plugin shows whether the mesh is still installed.
+            - --mesh-bin-dir=/host/opt/cni/bin
+            {{- if eq (toString $multus.uninstall) "false" }}
+            - --keep
+            {{- end }}
+            {{- with $backlog }}
+            # The node gets the thin plugin of this image instead.
+            - --status-backlog={{ . }}
+            {{- end }}
+            {{- if $thick }}
+            - --daemon-socket-dir=/host/run/multus
+            - --daemon-plugin-dirs=/host/opt/cni/bin{{ range $i, $_ := $paths.further }},/host/plugins/{{ $i }}{{ end }}
+            - --cache-dir=/host/var/lib/cni/multus
+            - --netns-dir={{ $netns }}
             {{- end }}
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- if eq $delegates "ours" }}
-            # Not a flag: the image of the first release, which some upgrades leave in the values,
-            # would refuse it.
-            - name: HOLDFAST_BIN_DIR
-              value: /host/opt/cni/bin
-            {{- end }}
-            # The binary of a service mesh's plugin shows whether the mesh is still installed.
-            - name: HOLDFAST_MESH_BIN_DIR
-              value: /host/opt/cni/bin
-            {{- if eq (toString $multus.uninstall) "false" }}
-            - name: HOLDFAST_KEEP_MULTUS # not a flag either
-              value: "true"
-            {{- end }}
-            - {name: HOLDFAST_MULTUS_PLUGIN, value: {{ $plugin }}}
-            {{- with $backlog }}
-            # The node gets the thin plugin of this image instead, which an earlier image does not have.
-            - {name: HOLDFAST_MULTUS_STATUS_BACKLOG, value: {{ . }}}
-            {{- end }}
-            {{- if $thick }}
-            - {name: HOLDFAST_MULTUS_SOCKET_DIR, value: /host/run/multus}
-            - name: HOLDFAST_MULTUS_PLUGIN_DIRS
-              value: /host/opt/cni/bin{{ range $i, $_ := $paths.further }},/host/plugins/{{ $i }}{{ end }}
-            - {name: HOLDFAST_MULTUS_CACHE_DIR, value: /host/var/lib/cni/multus}
-            - {name: HOLDFAST_NETNS_DIR, value: {{ $netns | quote }}}
-            {{- end }}
-            # The command of the probes, which an earlier image ignores.
-            - {name: HOLDFAST_CHECK, value: multus-ready}
-            - {name: HOLDFAST_MULTUS_STATE, value: /run/multus/state}
           # The first probe never restarts the container. It only looks more often than the second.
           startupProbe:
-            exec: {command: [/usr/local/bin/holdfast]}
+            exec: {command: [/usr/local/bin/holdfast, multus-ready, --state=/run/multus/state]}
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 1000000
           readinessProbe:
-            exec: {command: [/usr/local/bin/holdfast]}
+            exec: {command: [/usr/local/bin/holdfast, multus-ready, --state=/run/multus/state]}
             periodSeconds: 15
             timeoutSeconds: 10
             failureThreshold: 4
@@ -454,7 +443,7 @@ spec:
             path: {{ . }}
             type: DirectoryOrCreate
         {{- end }}
-        {{- if or $thick (ne $delegates "node") }}
+        {{- if $files }}
         {{- include "holdfast.fileVolume" (dict "name" $multus.name "files" $files) | nindent 8 }}
         {{- end }}
         {{- if $thick }}

@@ -8,7 +8,7 @@ Argo CD cannot see whose it is, and needs multus.installCRD=false to leave it al
 {{- $name := "network-attachment-definitions.k8s.cni.cncf.io" -}}
 {{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name -}}
 {{- $needed := or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig -}}
-{{- if and $needed (dig "installCRD" true .Values.multus) (include "holdfast.isFree" (dict "context" . "found" $found)) }}
+{{- if and $needed .Values.multus.installCRD (include "holdfast.isFree" (dict "context" . "found" $found)) }}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

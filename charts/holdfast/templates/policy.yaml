@@ -187,8 +187,8 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
           is.mark == '' && (is.kind == 'Pod' || !variables.othersDigits[1].exists(l, l[1].contains(is.digit))))
       reason: Forbidden
       message: an agent pins no address that another node leases, except for a single pod that waits for it.
-    # The collector trusts only a list of bearers without a question mark. Agents of earlier releases drop
-    # each list, and the node that a virtual machine leaves records its pod again.
+    # The collector trusts only a list of bearers without a question mark. The node that a virtual
+    # machine leaves records its pod again.
     - expression: |-
         variables.samePins || variables.specs[1].?pins.orValue([]).all(p, !has(p.bearers) || string(p.bearers).startsWith('?') ||
           variables.own[1].contains({{ include "holdfast.digit" "p.address" }}) ||
@@ -209,7 +209,7 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
         object.metadata.?labels.orValue({}).filter(k, k.startsWith('lessee.holdfast.dev/')).size() == variables.specs[1].?leases.orValue([]).size()
       reason: Forbidden
       message: the labels lessee.holdfast.dev/UID have to name the lessees.
-    # Agents of the first release write an empty value.
+    # The value is empty for a node that needs no routes, or has not written the block yet.
     - expression: |-
         variables.labels[1].all(k, !k.startsWith('lessee.holdfast.dev/') || k == 'lessee.holdfast.dev/' + variables.uid ||
           variables.labels[1][k] in ['', variables.labels[0][?k].orValue('')])
@@ -258,8 +258,7 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     - expression: object != null || !variables.stays
       reason: Forbidden
       message: the endpoint of a StatefulSet's pod or a virtual machine is deleted by the controller.
-    # The spec takes effect when a restore has dropped the status and the owners. Agents of earlier releases
-    # leave it as it is.
+    # The spec takes effect when a restore has dropped the status and the owners.
     - expression: |-
         object == null || variables.specs[0].?requested == variables.specs[1].?requested &&
           (!has(variables.specs[1].backup) || variables.specs[0].?backup == variables.specs[1].?backup ||
@@ -346,9 +345,8 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     {{- include "holdfast.policyNode" . | nindent 4 }}
   validations:
     {{- include "holdfast.policyNodeRule" . | nindent 4 }}
-    # Agents of the first release name no host.
     - expression: |-
-        [object, oldObject].all(o, o == null || o.?source.?component.orValue('') == 'holdfast' && o.?source.?host.orValue('') in ['', variables.node])
+        [object, oldObject].all(o, o == null || o.?source.?component.orValue('') == 'holdfast' && o.?source.?host.orValue('') == variables.node)
       reason: Forbidden
       message: an agent writes and counts only its own events.
 {{- with .Values.multus.multusCNI }}

@@ -31,9 +31,9 @@
 {{- $recorded := dig "metadata" "annotations" "holdfast.dev/chart-fields" "{}" (lookup .apiVersion .kind .metadata.namespace .metadata.name) | fromJson -}}
 {{- if and $recorded (ne (toJson $recorded.spec) (toJson .spec)) }}{{ $wrong = append $wrong (printf "an earlier installation has left its default network, which differs from multus.multusCNI.defaultCniSpec: run kubectl -n %s delete spidermultusconfig %s" .metadata.namespace .metadata.name) }}{{ end -}}
 {{- end -}}
-{{- $controller := include "holdfast.controller" . | fromJson -}}
+{{- $controller := .Values.spiderpoolController -}}
 {{- if has (int $controller.httpPort) (list (int .Values.spiderpoolAgent.httpPort) (int .Values.spiderpoolAgent.webhookPort)) }}{{ $wrong = append $wrong (printf "spiderpoolController.httpPort=%d: an agent or the webhook has this port on the same nodes. Choose another one" (int $controller.httpPort)) }}{{ end -}}
-{{- if and (dig "podResourceInject" "enabled" false $controller) (not .Values.spiderpoolAgent.webhookPort) }}{{ $wrong = append $wrong "spiderpoolController.podResourceInject.enabled=true needs the webhook: set spiderpoolAgent.webhookPort, such as 5722" }}{{ end -}}
+{{- if and $controller.podResourceInject.enabled (not .Values.spiderpoolAgent.webhookPort) }}{{ $wrong = append $wrong "spiderpoolController.podResourceInject.enabled=true needs the webhook: set spiderpoolAgent.webhookPort, such as 5722" }}{{ end -}}
 {{- $gc := .Values.ipam.gc -}}
 {{- if not $gc.enabled }}{{ $wrong = append $wrong "ipam.gc.enabled=false: addresses of scaled-down StatefulSets and of vanished pods would leak permanently. Leave it true" }}{{ end -}}
 {{- if not (or .Values.ipam.enableIPv4 .Values.ipam.enableIPv6) }}{{ $wrong = append $wrong "ipam.enableIPv4 and ipam.enableIPv6 are both false: no pod could get an address" }}{{ end -}}

@@ -73,7 +73,7 @@ webhooks:
     failurePolicy: Ignore
     timeoutSeconds: 5
   {{- end }}
-  {{- $inject := (include "holdfast.controller" . | fromJson).podResourceInject | default dict }}
+  {{- $inject := .Values.spiderpoolController.podResourceInject }}
   {{- if $inject.enabled }}
   {{- /* A pod that names a group of networks is not created without them. One whose namespace names the
   group is, while no controller answers: an API server cannot tell it from all other pods. */}}
@@ -101,7 +101,7 @@ webhooks:
     timeoutSeconds: {{ $rule.seconds }}
   {{- end }}
   {{- end }}
-  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  {{- if .Values.spiderpoolController.podNodeAffinity.enabled }}
   {{- /* This entry comes last, so that it sees the networks of a group. It is never reinvoked, because a
   controller that hangs would then delay a pod twice. */}}
   - name: affinity.holdfast.dev

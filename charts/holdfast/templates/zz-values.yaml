@@ -5,14 +5,13 @@ by the name of this chart has precedence, unless it is the default.
 Helm renders the templates of a chart from the last name to the first, so all others see the result.
 */ -}}
 {{- $agent := .Values.spiderpoolAgent -}}
-{{- $controller := .Values.spiderpoolController | default dict -}}
-{{- $coordinator := .Values.coordinator | default dict -}}
+{{- $controller := .Values.spiderpoolController -}}
+{{- $coordinator := .Values.coordinator -}}
 {{- if $coordinator.detectGateway }}{{ $_ := set .Values.ipam "enableGatewayDetection" true }}{{ end -}}
 {{- if $coordinator.detectIPConflict }}{{ $_ := set .Values.ipam "enableIPConflictDetection" true }}{{ end -}}
 {{- if and $controller.webhookPort (eq (int $agent.webhookPort) 5722) }}{{ $_ := set $agent "webhookPort" $controller.webhookPort }}{{ end -}}
-{{- /* `helm upgrade --reuse-values` passes 51%, the default of earlier releases. */ -}}
 {{- $update := (($agent.updateStrategy).rollingUpdate).maxUnavailable -}}
-{{- if and $update (has (toString ($agent.maxUnavailable | default "")) (list "" "51%")) }}{{ $_ := set $agent "maxUnavailable" $update }}{{ end -}}
+{{- if and $update (not $agent.maxUnavailable) }}{{ $_ := set $agent "maxUnavailable" $update }}{{ end -}}
 {{- $image := .Values.multus.multusCNI.image | default dict -}}
 {{- with $image.repository -}}
 {{- $registry := hasKey $image "registry" | ternary $image.registry "ghcr.io" -}}
@@ -34,11 +33,10 @@ Helm renders the templates of a chart from the last name to the first, so all ot
 {{- end -}}
 {{- if and $platform.seLinuxOptions (not $agent.seLinuxOptions) }}{{ $_ := set $agent "seLinuxOptions" $platform.seLinuxOptions }}{{ end -}}
 {{- if $platform.hasMultus }}{{ $_ := set $.Values.multus.multusCNI "install" false }}{{ end -}}
-{{- $c := include "holdfast.coordinator" $ | fromJson -}}
 {{- /* Another network plugin tells the controller its pod CIDRs, unless Holdfast is that plugin. */ -}}
 {{- $isTold := and $platform.hasOtherPlugin (eq (include "holdfast.multusDelegates" $) "node") -}}
-{{- if and (eq $c.podCIDRType "auto") (not $isTold) -}}
-{{- $assumed := dict "podCIDRType" "none" "hijackCIDR" (append ($c.hijackCIDR | default list) $platform.podNetwork) "assumes" $platform -}}
-{{- $_ := set $.Values "coordinator" (merge $assumed $c) -}}
+{{- if and (eq $coordinator.podCIDRType "auto") (not $isTold) -}}
+{{- $assumed := dict "podCIDRType" "none" "hijackCIDR" (append ($coordinator.hijackCIDR | default list) $platform.podNetwork) "assumes" $platform -}}
+{{- $_ := set $.Values "coordinator" (merge $assumed $coordinator) -}}
 {{- end -}}
 {{- end -}}

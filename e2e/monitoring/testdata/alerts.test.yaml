@@ -12,6 +12,7 @@ tests:
       - {series: 'holdfast_pool_addresses{instance="c", pool="wide", state="held"}', values: 30x1000}
       - {series: 'holdfast_pool_addresses{instance="c", pool="wide", state="free"}', values: 10x1000}
       - {series: 'holdfast_pool_addresses{instance="c", pool="wide", state="reserved"}', values: 900x1000}
+      - {series: 'holdfast_node_info{instance="n", node="n"}', values: 1x1000}
       - {series: 'holdfast_assigning_until_timestamp_seconds{instance="n"}', values: 150+60x1000}
       - {series: 'holdfast_journal_lost_total{instance="n"}', values: 0x1000}
       - {series: 'holdfast_leftover_addresses{instance="n"}', values: 0x1000}
@@ -33,7 +34,8 @@ tests:
       - {series: 'holdfast_pool_addresses{instance="c", pool="small", state="free"}', values: 5x60}
       - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x430}
       - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x430}
-      - {series: 'holdfast_cni_requests_total{instance="n", verb="add", outcome="exhausted"}', values: 0x30 3+1x30}
+      - {series: 'holdfast_refused_pods{instance="n", reason="exhausted"}', values: _x31 3x30}
+      - {series: 'holdfast_node_info{instance="n", node="n"}', values: 1x60}
     alert_rule_test:
       - {eval_time: 9m, alertname: HoldfastPoolNearlyFull}
       - eval_time: 11m
@@ -56,7 +58,7 @@ tests:
       - eval_time: 37m
         alertname: HoldfastPodsWaitForAddresses
         exp_alerts:
-          - exp_labels: {severity: critical, instance: n}
+          - exp_labels: {severity: critical, instance: n, node: n, reason: exhausted}
             exp_annotations:
               summary: Pods on node n wait, because their pools have no address left
               runbook: docs/monitoring.md#holdfastpodswaitforaddresses
@@ -116,6 +118,7 @@ tests:
   - name: a node in trouble, and nobody elected
     interval: 1m
     input_series:
+      - {series: 'holdfast_node_info{instance="cut", node="cut"}', values: 1x150}
       - {series: 'holdfast_assigning_until_timestamp_seconds{instance="cut"}', values: 150x60}
       - {series: 'holdfast_journal_lost_total{instance="cut"}', values: 1x100}
       - {series: 'process_start_time_seconds{instance="cut"}', values: 0x100}
@@ -127,7 +130,7 @@ tests:
       - eval_time: 5m
         alertname: HoldfastNodeCutOff
         exp_alerts:
-          - exp_labels: {severity: warning, instance: cut}
+          - exp_labels: {severity: warning, instance: cut, node: cut}
             exp_annotations:
               summary: 'The agent of node cut has not heard from the API server: new pods of its node get no address'
               runbook: docs/monitoring.md#holdfastnodecutoff
@@ -135,7 +138,7 @@ tests:
       - eval_time: 5m
         alertname: HoldfastJournalLost
         exp_alerts:
-          - exp_labels: {severity: warning, instance: cut}
+          - exp_labels: {severity: warning, instance: cut, node: cut}
             exp_annotations:
               summary: The agent of node cut found no record of its addresses
               runbook: docs/monitoring.md#holdfastjournallost
@@ -144,7 +147,7 @@ tests:
       - eval_time: 16m
         alertname: HoldfastAddressesNotGivenBack
         exp_alerts:
-          - exp_labels: {severity: warning, instance: cut}
+          - exp_labels: {severity: warning, instance: cut, node: cut}
             exp_annotations:
               summary: Node cut keeps 2 addresses of pods that are gone
               runbook: docs/monitoring.md#holdfastaddressesnotgivenback
@@ -161,7 +164,7 @@ tests:
       - eval_time: 12m
         alertname: HoldfastAddressConflict
         exp_alerts:
-          - exp_labels: {severity: warning, instance: cut}
+          - exp_labels: {severity: warning, instance: cut, node: cut}
             exp_annotations:
               summary: An external host uses an address of a pool, as the agent of node cut found
               runbook: docs/monitoring.md#holdfastaddressconflict
@@ -171,7 +174,9 @@ tests:
   - name: panics before the first scrape, and later
     interval: 1m
     input_series:
+      - {series: 'holdfast_node_info{instance="early", node="early"}', values: 1x150}
       - {series: 'holdfast_panics_total{instance="early"}', values: 1x150}
+      - {series: 'holdfast_node_info{instance="late", node="late"}', values: 1x150}
       - {series: 'holdfast_panics_total{instance="late"}', values: 0x70 1x80}
       - {series: 'process_start_time_seconds{instance="early"}', values: 0x150}
       - {series: 'process_start_time_seconds{instance="late"}', values: 0x150}
@@ -179,7 +184,7 @@ tests:
       - eval_time: 5m
         alertname: HoldfastControllerPanicked
         exp_alerts:
-          - exp_labels: {severity: warning, instance: early}
+          - exp_labels: {severity: warning, instance: early, node: early}
             exp_annotations:
               summary: The controller on node early has skipped an object because of a bug
               runbook: docs/monitoring.md#holdfastcontrollerpanicked
@@ -187,7 +192,7 @@ tests:
       - eval_time: 75m
         alertname: HoldfastControllerPanicked
         exp_alerts:
-          - exp_labels: {severity: warning, instance: late}
+          - exp_labels: {severity: warning, instance: late, node: late}
             exp_annotations:
               summary: The controller on node late has skipped an object because of a bug
               runbook: docs/monitoring.md#holdfastcontrollerpanicked

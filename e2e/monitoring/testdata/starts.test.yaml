@@ -119,19 +119,17 @@ tests:
               runbook: docs/monitoring.md#holdfastcontrollerdown
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerdown
 
-  - name: one refused ADD of each kind, at a new and an old agent
+  - name: one refused ADD of each kind
     interval: 1m
     input_series:
       - {series: 'holdfast_node_info{instance="a", node="worker"}', values: 1x60}
       - {series: 'holdfast_refused_pods{instance="a", pool="lan", reason="exhausted"}', values: _x10 1 1 1 stale}
       - {series: 'holdfast_refused_pods{instance="a", pool="lan", reason="error"}', values: _x10 1 1 1 stale}
       - {series: 'holdfast_refused_pods{instance="a", pool="lan", reason="request"}', values: _x10 1 1 1 stale}
-      - {series: 'holdfast_cni_requests_total{instance="old", verb="add", outcome="exhausted"}', values: 0x9 1x50}
-      - {series: 'holdfast_cni_requests_total{instance="old", verb="add", outcome="error"}', values: 0x9 1x50}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="k", node="other"}', values: 0x9 1x50}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing", alertname!="HoldfastNobodyElected"}[1h])', eval_time: 40m}
-      - {expr: 'count(count_over_time(ALERTS{alertstate="pending", alertname!="HoldfastNobodyElected"}[1h]))', eval_time: 40m, exp_samples: [{labels: '{}', value: 6}]}
+      - {expr: 'count(count_over_time(ALERTS{alertstate="pending", alertname!="HoldfastNobodyElected"}[1h]))', eval_time: 40m, exp_samples: [{labels: '{}', value: 4}]}
 
   - name: ADDs that keep failing
     interval: 1m
@@ -141,8 +139,7 @@ tests:
       - {series: 'holdfast_refused_pods{instance="a", pool="san", reason="error"}', values: 1x60}
       - {series: 'holdfast_refused_pods{instance="a", reason="request"}', values: 1x60}
       - {series: 'holdfast_refused_pods{instance="a", namespace="kube-system", reason="request", pod_namespace="shop"}', values: 1x60}
-      - {series: 'holdfast_cni_requests_total{instance="a", verb="add", outcome="error"}', values: 0+4x60}
-      - {series: 'holdfast_cni_requests_total{instance="old", verb="add", outcome="error"}', values: 0+4x60}
+      - {series: 'holdfast_refused_sandboxes_total{instance="a"}', values: 0+4x60}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="k1", node="worker"}', values: 0+4x60}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="k2", node="wrong-master"}', values: 0+4x60}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="no-plugin"}', values: 0+4x60}
@@ -161,11 +158,6 @@ tests:
           - exp_labels: {severity: critical, instance: a, node: worker, pool: san, reason: error}
             exp_annotations:
               summary: 'The agent of node worker keeps failing to give pods an address of pool san'
-              runbook: docs/monitoring.md#holdfastaddsfail
-              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddsfail
-          - exp_labels: {severity: critical, instance: old}
-            exp_annotations:
-              summary: 'The agent of node old keeps failing to give pods an address'
               runbook: docs/monitoring.md#holdfastaddsfail
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddsfail
       - eval_time: 7m
@@ -203,10 +195,10 @@ tests:
       - {series: 'holdfast_refused_sandboxes_total{instance="a"}', values: 0+4x60}
       - {series: 'holdfast_cni_requests_total{instance="a", verb="add", outcome="error"}', values: 0+400x60} # The plugin repeats them.
       - {series: 'kubelet_run_podsandbox_errors_total{instance="ka", node="both"}', values: 0+5x60}
-      - {series: 'holdfast_node_info{instance="b", node="both-at-old-agent"}', values: 1x60}
+      - {series: 'holdfast_node_info{instance="b", node="both-by-instance"}', values: 1x60}
       - {series: 'holdfast_refused_pods{instance="b", reason="request"}', values: 1x60}
-      - {series: 'holdfast_cni_requests_total{instance="b", verb="add", outcome="error"}', values: 0+4x60}
-      - {series: 'kubelet_run_podsandbox_errors_total{instance="both-at-old-agent"}', values: 0+8x60}
+      - {series: 'holdfast_refused_sandboxes_total{instance="b"}', values: 0+4x60}
+      - {series: 'kubelet_run_podsandbox_errors_total{instance="both-by-instance"}', values: 0+8x60}
       - {series: 'holdfast_node_info{instance="c", node="scraped-at-other-moments"}', values: 1x60}
       - {series: 'holdfast_refused_sandboxes_total{instance="c"}', values: 0+4x60}
       - {series: 'kubelet_run_podsandbox_errors_total{instance="kc", node="scraped-at-other-moments"}', values: 0+4.3x60}
@@ -221,9 +213,9 @@ tests:
               summary: 'Pods on node both keep failing to get their network, for another reason than a refused address'
               runbook: docs/monitoring.md#holdfastsandboxesfail
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
-          - exp_labels: {severity: warning, node: both-at-old-agent}
+          - exp_labels: {severity: warning, node: both-by-instance}
             exp_annotations:
-              summary: 'Pods on node both-at-old-agent keep failing to get their network, for another reason than a refused address'
+              summary: 'Pods on node both-by-instance keep failing to get their network, for another reason than a refused address'
               runbook: docs/monitoring.md#holdfastsandboxesfail
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsandboxesfail
 
@@ -233,6 +225,7 @@ tests:
       - {series: 'holdfast_component_ready{instance="c", component="agent", node="new"}', values: 0x20}
       - {series: 'holdfast_component_ready{instance="c", component="multus", node="new"}', values: 0x20}
       - {series: 'holdfast_component_ready{instance="c", component="controller", node="new"}', values: 0x20}
+      - {series: 'holdfast_node_info{instance="a", node="a"}', values: 1x20}
       - {series: 'holdfast_assigning_until_timestamp_seconds{instance="a"}', values: 0x20}
       - {series: 'process_start_time_seconds{instance="a"}', values: 0x20}
       - {series: 'holdfast_elected{instance="c"}', values: 1x20}

@@ -167,18 +167,6 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 // or a host outside the cluster.
 func isHeldByWorkload(c *holder.Evidence) bool { return !c.Holder.EndsWithLease() }
 
-// PodsUsingPool returns the pods that use an address of the pool. others are the other pools of its subnet.
-//
-// Deprecated: nothing in Holdfast needs it.
-func PodsUsingPool(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (map[netip.Addr]string, error) {
-	all, err := apiReader{kinds}.usersOfPool(ctx, pool, others)
-	names := map[netip.Addr]string{}
-	for addr, c := range all {
-		names[addr] = c.HolderName()
-	}
-	return names, err
-}
-
 // removedAddressInUseErrors returns the error for a pool update that drops the addresses of users, if there are any.
 func removedAddressInUseErrors(pool *v2beta1.SpiderIPPool, users holderByAddress) field.ErrorList {
 	if len(users) == 0 {

@@ -59,7 +59,7 @@ func pluginsForCNIType(spec *v2beta1.MultusConfigSpec) (plugins []any, resource 
 type ifacerPlugin struct {
 	VlanID     int32     `json:"vlanID,omitempty"`
 	Type       string    `json:"type"`
-	Interfaces []string  `json:"interfaces"`
+	Interfaces []string  `json:"interfaces,omitempty"`
 	Bond       *bondConf `json:"bond,omitempty"`
 	// MainPlugin is a copy of the main plugin's configuration. It makes ifacer check that plugin's link.
 	MainPlugin any `json:"mainPlugin,omitempty"`
@@ -228,8 +228,7 @@ func addLinkChecks(spec *v2beta1.MultusConfigSpec, plugins []any) []any {
 	if spec.SinglePlugin {
 		return plugins
 	}
-	// Plugins of earlier releases ignore mainPlugin and need an interface. They leave lo as it is.
-	check := ifacerPlugin{Type: "ifacer", Interfaces: []string{"lo"}, MainPlugin: plugins[0]}
+	check := ifacerPlugin{Type: "ifacer", MainPlugin: plugins[0]}
 	takesVLAN := spec.Vlan != nil && spec.Vlan.VlanMode != "auto"
 	if !HasIPAM(spec) && !takesVLAN {
 		plugins = append(plugins, check) // On a bridge, this run also sets the MTU of the new port.

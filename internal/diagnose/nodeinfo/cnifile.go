@@ -36,7 +36,7 @@ func WithoutSecrets(configuration []byte) any {
 	return fmt.Sprintf("(%d bytes that are not JSON)", len(configuration))
 }
 
-// RemoveSecrets applies the rule of [WithoutSecrets] to a description, which an earlier release may have made.
+// RemoveSecrets applies the rule of [WithoutSecrets] to a description that a node has sent.
 func (n *Node) RemoveSecrets() {
 	for _, configuration := range n.Configurations {
 		removeUnknownValues(configuration, strings.Fields(safeKeys))

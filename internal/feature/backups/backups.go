@@ -72,8 +72,8 @@ const copyDelay = 3 * time.Second
 // oldCRDRetryDelay is how often the controller checks whether the CRD of SpiderEndpoints has got spec.backup.
 const oldCRDRetryDelay = 10 * time.Minute
 
-// CopyAddressesForBackups is the duty that sets spec.backup of the SpiderEndpoints that agents of earlier releases have
-// written. Current agents write that field together with the status, so their endpoints cost no request.
+// CopyAddressesForBackups is the duty that sets spec.backup of the SpiderEndpoints that lack it, as
+// those of Spiderpool do. Agents write that field together with the status, so their endpoints cost no request.
 func CopyAddressesForBackups(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	queue := reconcile.NewQueue[struct{}](ctx, "backups")
 	queue.MinRequeueDelay = oldCRDRetryDelay
@@ -92,7 +92,7 @@ func CopyAddressesForBackups(ctx context.Context, t reconcile.Term) reconcile.Du
 }
 
 // copyMissingBackups sets spec.backup wherever it is outdated. It stops at the first endpoint whose copy the API server
-// prunes, because the CRD of an earlier release would prune all the others too.
+// prunes, because Spiderpool's CRD would prune all the others too.
 func copyMissingBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) (pruned bool, firstErr error) {
 	for _, e := range endpointsWithoutBackup(caches) {
 		stored, err := kube.PatchField(ctx, c.Kinds().Endpoints(e.Namespace), e, "spec.backup", e.MissingBackup)

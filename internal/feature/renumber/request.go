@@ -2,8 +2,7 @@
 // virtual machine is to give up one address at its next start.
 //
 // A request is an annotation of a SpiderIPPool, normally the pool of the address. Only administrators can write
-// pools, and every agent caches them, so a request costs no pod start a read. An agent of an earlier release
-// ignores the annotation.
+// pools, and every agent caches them, so a request costs no pod start a read.
 //
 // A request names the old address, and so has no further effect once that address is replaced. No agent has to
 // mark it as done. The controller removes it when the address has lost its pin.

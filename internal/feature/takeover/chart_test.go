@@ -38,23 +38,17 @@ func TestChartLeavesWhatSpiderpoolMade(t *testing.T) {
 	stay("the end of the release")
 }
 
-// TestSubnetsAndAutomaticPoolsOutlastTheRelease upgrades from earlier releases with their values, rolls back and
+// TestSubnetsAndAutomaticPoolsOutlastTheRelease upgrades from the last release, rolls back and
 // uninstalls. The values name two subnets: one for a network that already has pools, and one for a new network.
 func TestSubnetsAndAutomaticPoolsOutlastTheRelease(t *testing.T) {
-	for _, release := range compat.Since("0c9d85f") {
-		t.Run(release, func(t *testing.T) { subnetsOutlast(t, release) })
-	}
-}
-
-func subnetsOutlast(t *testing.T, release string) {
 	s, earlier := withApplications(t), t.TempDir()
 	const flags = " --namespace kube-system --disable-openapi-validation --no-hooks"
 	adopted := func() string { return s.object(t, "spidersubnets", "v4") + s.object(t, "spiderippools", shop4) }
 	was := adopted()
-	s.run(t, "git archive "+release+" charts/holdfast | tar -x -C "+earlier+"; helm install holdfast "+earlier+"/charts/holdfast"+flags+` \
+	s.run(t, "git archive "+compat.Last()+" charts/holdfast | tar -x -C "+earlier+"; helm install holdfast "+earlier+"/charts/holdfast"+flags+` \
 		--set spiderpoolAgent.webhookPort=0,coordinator.enabled=false,ipam.enableIPv6=true,clusterDefaultPool.ipv4SubnetName=second,clusterDefaultPool.ipv6SubnetName=own \
 		--set clusterDefaultPool.installIPv4IPPool=true,clusterDefaultPool.ipv4Subnet=10.6.0.0/16 --set 'clusterDefaultPool.ipv4IPRanges={10.6.1.20}'`)
-	upgrade := "helm upgrade holdfast charts/holdfast --reuse-values --set clusterDefaultPool.installIPv6IPPool=true,clusterDefaultPool.ipv6Subnet=fd00:9::/64" + flags
+	upgrade := "helm upgrade holdfast charts/holdfast --reset-then-reuse-values --set clusterDefaultPool.installIPv6IPPool=true,clusterDefaultPool.ipv6Subnet=fd00:9::/64" + flags
 	notes := s.run(t, upgrade+" --set 'clusterDefaultPool.ipv6IPRanges={fd00:9::1}'")
 	if !strings.Contains(notes, "neither creates nor changes SpiderSubnet second") || strings.Contains(notes, "SpiderSubnet own") {
 		t.Errorf("the notes do not name the subnet that was left out, and only that:\n%s", notes)

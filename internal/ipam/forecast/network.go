@@ -119,7 +119,7 @@ func (n *Network) parse(text string) error {
 		n.Masters = []string{p.Master}
 	}
 	for _, other := range plugins {
-		if other.Type == "ifacer" && !slices.Equal(other.Interfaces, []string{"lo"}) {
+		if other.Type == "ifacer" && len(other.Interfaces) > 0 && !slices.Equal(other.Interfaces, []string{"lo"}) {
 			n.Masters = other.Interfaces
 		}
 	}

@@ -156,8 +156,7 @@ func PodLabelSelector(pool *v2beta1.SpiderIPPool) *metav1.LabelSelector {
 const FieldManager = "holdfast-autopools"
 
 // EmptyPool returns a pool that has the key, and nothing else. It also names the workload's namespace in
-// spec.namespaceName, because agents of earlier releases compare spec.podAffinity with the labels of a pod, which any
-// tenant can write.
+// spec.namespaceName, because spec.podAffinity alone speaks of the labels of a pod, which any tenant can write.
 func (k PoolKey) EmptyPool(apiVersion string) *v2beta1.SpiderIPPool {
 	id := k.Application
 	_, version := splitAPIVersion(apiVersion)

@@ -127,8 +127,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// These files are beside conf.yml. settingsFile has the keys that agents of earlier releases do not know, and would
-// refuse in conf.yml. subnetsFile has [Config.Subnets], and no earlier release reads it.
+// These files are beside conf.yml. settingsFile has further keys of [Config], and subnetsFile has [Config.Subnets].
 const (
 	settingsFile = "settings.yml"
 	subnetsFile  = "subnets.yml"

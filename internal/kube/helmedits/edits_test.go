@@ -42,11 +42,10 @@ func hasSpec(t *testing.T, object *unstructured.Unstructured, want string) {
 
 func TestEditStaysUnlessItsValueHasChanged(t *testing.T) {
 	for name, test := range map[string]struct{ oldChart, stored, newChart, want string }{
-		"unchanged value":  {`{ips: [a]}`, `{ips: [b]}`, `{ips: [a]}`, `{"ips":["b"]}`},
-		"changed value":    {`{ips: [a]}`, `{ips: [b]}`, `{ips: [c]}`, `{"ips":["c"]}`},
-		"removed field":    {`{ips: [a], subnet: s}`, `{subnet: s}`, `{ips: [a], subnet: s}`, `{"subnet":"s"}`},
-		"nested field":     {`{ips: {a: 1, b: 1}}`, `{ips: {a: 2, b: 2}}`, `{ips: {a: 1, b: 3}}`, `{"ips":{"a":2,"b":3}}`},
-		"an earlier chart": {``, `{ips: [b], subnet: s}`, `{ips: [a], subnet: t}`, `{"ips":["b"],"subnet":"t"}`},
+		"unchanged value": {`{ips: [a]}`, `{ips: [b]}`, `{ips: [a]}`, `{"ips":["b"]}`},
+		"changed value":   {`{ips: [a]}`, `{ips: [b]}`, `{ips: [c]}`, `{"ips":["c"]}`},
+		"removed field":   {`{ips: [a], subnet: s}`, `{subnet: s}`, `{ips: [a], subnet: s}`, `{"subnet":"s"}`},
+		"nested field":    {`{ips: {a: 1, b: 1}}`, `{ips: {a: 2, b: 2}}`, `{ips: {a: 1, b: 3}}`, `{"ips":{"a":2,"b":3}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stored, manifest := newObject(t, test.stored, test.oldChart), newObject(t, test.newChart, test.newChart)

@@ -184,8 +184,7 @@ func (s StatefulSetRetention) DesiredAnnotations(was EndpointRetentionAnnotation
 // and writes the pod itself as the owner.
 
 const (
-	// AfterOrphaning is the value of [RetainedAfterAnnotation] for a pod that its StatefulSet has orphaned. A
-	// controller of an earlier release takes it for a UID, and keeps the addresses until the StatefulSet returns.
+	// AfterOrphaning is the value of [RetainedAfterAnnotation] for a pod that its StatefulSet has orphaned.
 	AfterOrphaning = "orphaned"
 	// OrphanRetentionPeriod is how long the addresses of orphaned pods wait for their StatefulSet.
 	OrphanRetentionPeriod = 7 * 24 * time.Hour

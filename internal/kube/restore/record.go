@@ -22,8 +22,6 @@ const (
 	// ElectionLeaseName is the name of the leader election's Lease in Holdfast's namespace.
 	ElectionLeaseName = "holdfast"
 	// HistoryAnnotation is the key of the annotation that holds the [Record] in the leader election's Lease.
-	// Agents of older releases, which do not detect restores, leave the annotation unchanged when they renew
-	// the Lease.
 	HistoryAnnotation = "holdfast.dev/history"
 	// maxRenewalMarks is how many of the Lease's last renewals a [Record] remembers, each by a random mark.
 	// That is enough: renewals are ten seconds apart, and an agent looks for the last mark that it saw within

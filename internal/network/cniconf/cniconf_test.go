@@ -98,10 +98,10 @@ func TestListLosesItsOwnOldPluginsAndNoOthers(t *testing.T) {
 	if got := typesIn(t, keep(t, path, strings.Replace(list, `{"type":"ptp","mtu":1400}`, `{"type":"macvlan"}`, 1))); !slices.Equal(got, []string{"macvlan", "portmap", "istio-cni"}) {
 		t.Errorf("after an upgrade, the list has %q", got)
 	}
-	// A list of an earlier release does not say which plugins are Holdfast's.
+	// A list that another program has written does not say which plugins are Holdfast's.
 	write(t, path, `{"name":"holdfast","plugins":[{"type":"ptp"},{"type":"tuning"}]}`)
 	if got := typesIn(t, keep(t, path, list)); !slices.Equal(got, []string{"ptp", "portmap"}) {
-		t.Errorf("after an upgrade from an earlier release, the list has %q", got)
+		t.Errorf("after another program has overwritten it, the list has %q", got)
 	}
 }
 

@@ -42,14 +42,8 @@ func OpenDirectory(path, binDir string) (*Directory, error) {
 	return d, err
 }
 
-// isOriginal reports whether a conflist of Holdfast is in the file to which Holdfast has installed it. Earlier
-// releases did not record that file's name.
-func (f confFile) isOriginal() bool {
-	if name, isRecorded := f.conf[holdfastFileJSONKey]; isRecorded {
-		return name == f.name
-	}
-	return !f.isNamedAfterIstio()
-}
+// isOriginal reports whether a conflist of Holdfast is in the file to which Holdfast has installed it.
+func (f confFile) isOriginal() bool { return f.conf[holdfastFileJSONKey] == f.name }
 
 // newOwnNetwork returns the network whose main file is Holdfast's conflist at path.
 func newOwnNetwork(path string, binaries *meshBinaries) network {

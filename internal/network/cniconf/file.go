@@ -57,7 +57,7 @@ func encodeOwnConfList(conf map[string]any, name string) ([]byte, error) {
 }
 
 // holdfastPluginMatcher returns a function that reports whether a plugin type in the conflist is Holdfast's. If
-// the conflist lacks holdfastPluginsJSONKey, as in earlier releases, all its plugins count as Holdfast's.
+// the conflist lacks holdfastPluginsJSONKey, another program has overwritten it, and none of its plugins is kept as foreign.
 func holdfastPluginMatcher(list []byte) func(plugin string) bool {
 	conf, _ := Decode(list)
 	named, ok := conf[holdfastPluginsJSONKey].([]any)

@@ -78,7 +78,7 @@ func TestContainerAnswersEachChange(t *testing.T) {
 	c.report = ProblemReport{Problems: []string{"a"}, Taken: map[netip.Prefix]string{netip.MustParsePrefix("10.6.0.0/16"): "b"}}
 	stop := c.start(t)
 	sent := []DesiredStateChange{
-		{Pods: []Pod{}, Whole: true, Put: []Route{{Destination: netip.MustParsePrefix("10.6.1.0/28"), Via: netip.MustParseAddr("172.18.0.2")}}},
+		{Attachments: []Attachment{}, Whole: true, Put: []Route{{Destination: netip.MustParsePrefix("10.6.1.0/28"), Via: netip.MustParseAddr("172.18.0.2")}}},
 		{Remove: []netip.Prefix{netip.MustParsePrefix("10.6.1.0/28")}},
 	}
 	agent := c.dial(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// PruneEndpointSpecs has the API server drop the spec of SpiderEndpoints, as it does with the CRD of release 0c9d85f.
+// PruneEndpointSpecs has the API server drop the spec of SpiderEndpoints, as it does with Spiderpool's CRD.
 // upgrade restores the current CRD.
 func PruneEndpointSpecs(t testing.TB, config *rest.Config) (upgrade func()) {
 	t.Helper()

@@ -1,18 +1,17 @@
-// Package compat names the releases that this tree has to stay compatible with. Tests use it, and
-// tools/checks.sh reads the same file.
+// Package compat names the releases that this tree has to stay compatible with. The Makefile and tools/checks.sh
+// read the same file.
 package compat
 
 import (
 	_ "embed"
-	"slices"
 	"strings"
 )
 
 //go:embed releases.txt
 var releases string
 
-// All returns the commits or tags of all releases, the oldest first.
+// All returns the commits or tags of all releases, the oldest first. What each has stored has to open.
 func All() []string { return strings.Fields(releases) }
 
-// Since returns a release of [All], and the later ones.
-func Since(release string) []string { return All()[slices.Index(All(), release):] }
+// Last returns the newest release. It is the only one whose programs and chart have to work beside this tree's.
+func Last() string { return All()[len(All())-1] }

@@ -214,9 +214,10 @@ func (s *server) agentWrites(t *testing.T, agent kubernetes.Interface) {
 		}, metav1.CreateOptions{})
 		return err
 	}
-	if err := errors.Join(event(self().Name), event("")); err != nil { // the first release names no host
+	if err := event(self().Name); err != nil {
 		t.Error(err)
 	}
+	refusedBy(t, "an event of no node", event(""), "only its own events")
 	refusedBy(t, "an event of another node", event(other().Name), "only its own events")
 	l, err := s.kube.CoordinationV1().Leases(Namespace).Create(t.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}, metav1.CreateOptions{})
 	if err != nil {

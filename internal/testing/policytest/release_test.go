@@ -25,14 +25,9 @@ func releasedObjects(t *testing.T, release, name string, into any) {
 	}
 }
 
-// During an upgrade, agents of an earlier release go on writing.
-func TestAgentOfEachReleaseMayWriteItsObjects(t *testing.T) {
-	for _, release := range compat.All() {
-		t.Run(release, func(t *testing.T) { mayWriteItsObjects(t, release) })
-	}
-}
-
-func mayWriteItsObjects(t *testing.T, release string) {
+// During an upgrade, agents of the last release go on writing.
+func TestAgentOfTheLastReleaseMayWriteItsObjects(t *testing.T) {
+	release := compat.Last()
 	policies := chart(t)
 	var blocks v1alpha1.IPBlockList
 	releasedObjects(t, release, "ipblocks.yaml", &blocks)

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -94,9 +93,6 @@ func exec(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// earlierReleaseSocket is the socket of an agent whose image has no command history.
-const earlierReleaseSocket = "/earlier-release"
-
 // holdfast does what command holdfast of the agent's image does.
 func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	if len(command) > 1 && command[1] == "describe-node" { // Each node has the NICs that the examples name.
@@ -105,7 +101,7 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 			node.Links = append(node.Links, nodeinfo.Link{Name: name, Type: "device"})
 		}
 		node.Links[0].Addresses = []netip.Prefix{netip.MustParsePrefix("10.6.0.3/16")}
-		// An agent of an earlier release removes only the keys that look like credentials.
+		// The command removes secrets itself, whatever a node sends.
 		node.Configurations = map[string]any{"10-calico.conf": json.RawMessage(secretConfiguration)}
 		return json.NewEncoder(out).Encode(node)
 	}
@@ -117,9 +113,6 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	case "journal":
 		return inspect.Journal(ctx, socket, true, time.Now(), out)
 	case "history":
-		if strings.HasSuffix(socket, earlierReleaseSocket) {
-			return errors.New("No help topic for 'history'") // This is the message of urfave/cli.
-		}
 		return inspect.History(ctx, socket, netip.MustParseAddr(command[len(command)-1]), true, out)
 	case "metrics":
 		return inspect.Metrics(ctx, socket, out)

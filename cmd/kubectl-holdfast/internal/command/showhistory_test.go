@@ -22,21 +22,19 @@ func TestShowMergesTheLastHoldersOfAllNodes(t *testing.T) {
 		n.del(pod)
 		c.deletePod("db-0")
 	}
-	c.createNode("holders-old", startKubelet(t))
-	c.agentPod("holders-old", earlierReleaseSocket)
 	c.createNode("holders-down", int32(closedPort(t)))
 	c.agentPod("holders-down", "/none")
 
 	code, out, errOut := c.run("show", addr)
 	t.Log("\n" + out + errOut)
-	table := regexp.MustCompile(`(?s)LAST HOLDERS.*holders/db-0 +eth0 +holders-b +\S+Z +\S+Z +del.*holders-a.*2 of 4 agents answered.*complete since`)
-	if code != 0 || !table.MatchString(out) || !strings.Contains(errOut, "no agent answered on holders-down") || !strings.Contains(errOut, "history on holders-old") {
+	table := regexp.MustCompile(`(?s)LAST HOLDERS.*holders/db-0 +eth0 +holders-b +\S+Z +\S+Z +del.*holders-a.*2 of 3 agents answered.*complete since`)
+	if code != 0 || !table.MatchString(out) || !strings.Contains(errOut, "no agent answered on holders-down") {
 		t.Errorf("exit code %d, or the output is wrong", code)
 	}
 	var list struct{ History inventory.AddressHistory }
 	_, out, _ = c.run("show", addr, "-o", "json")
 	c.must(json.Unmarshal([]byte(out), &list))
-	if h := list.History; len(h.Holders) != 2 || h.Holders[0].Owner != "StatefulSet/db" || h.CompleteSince.IsZero() || !slices.Equal(h.TooOld, []string{"holders-old"}) {
+	if h := list.History; len(h.Holders) != 2 || h.Holders[0].Owner != "StatefulSet/db" || h.CompleteSince.IsZero() || !slices.Equal(h.Unanswered, []string{"holders-down"}) {
 		t.Errorf("the history is %+v", h)
 	}
 	if _, out, errOut := c.run("show", addr, "--history=false"); strings.Contains(out+errOut, "answered") {

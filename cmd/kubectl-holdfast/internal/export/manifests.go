@@ -32,8 +32,6 @@ type Objects struct {
 	Namespace string
 	// Configs are the SpiderMultusConfigs, and Attachments the NetworkAttachmentDefinitions.
 	Namespaces, Pools, Subnets, Reservations, Configs, Attachments []*unstructured.Unstructured
-	// SubnetsHidden is set if the user may not read SpiderSubnets.
-	SubnetsHidden bool
 
 	// View has the endpoints, blocks and pods.
 	View       view.Cluster
@@ -55,9 +53,6 @@ func (o *Objects) HasNamespace(name string) bool {
 // new range while its old pool is still to come. Argo CD ignores the order of a file, so sync waves repeat it.
 func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 	endpoints, notes := o.endpointManifests()
-	if o.SubnetsHidden {
-		notes = append(notes, "SpiderSubnets are left out, because you may not read them")
-	}
 	networks := o.selectNetworks()
 	used := map[string]bool{o.Namespace: true}
 	for _, u := range slices.Concat(endpoints, networks) {

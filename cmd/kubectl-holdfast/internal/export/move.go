@@ -1,7 +1,6 @@
 package export
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -168,9 +167,6 @@ func (o *Objects) WriteReservations(out io.Writer, namespace string) error {
 // LimitToMoved turns the objects of all namespaces into the export of one, for a cluster that may assign only the
 // moved addresses. It returns notes about the addresses that stay behind.
 func (o *Objects) LimitToMoved(namespace string) (notes []string, err error) {
-	if o.SubnetsHidden {
-		return nil, errors.New("the ranges of SpiderSubnets have to be reserved too, and you may not read them: ask for the right to list spidersubnets")
-	}
 	r, err := o.divideRanges(namespace)
 	if err != nil {
 		return nil, err

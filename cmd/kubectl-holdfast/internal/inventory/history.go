@@ -19,9 +19,8 @@ type AddressHistory struct {
 	// Agents is the number of agents in the cluster, and Answered is the number that sent their history.
 	Agents   int `json:"agents"`
 	Answered int `json:"answered"`
-	// Unanswered lists the nodes whose agent did not answer. TooOld lists the nodes whose agent keeps no history.
+	// Unanswered lists the nodes whose agent did not answer.
 	Unanswered []string `json:"unanswered,omitempty"`
-	TooOld     []string `json:"tooOld,omitempty"`
 }
 
 // AddNode merges the answer of a node's agent into the history.

@@ -22,7 +22,7 @@ import (
 // AuditRecords are the address records of the whole cluster. The field Unseen lists those that could not be read.
 type AuditRecords struct {
 	audit.Snapshot
-	// Unchecked says which checks are left out for lack of a right that roles for an earlier release did not need.
+	// Unchecked says which checks are left out because the user lacks a right that only they need.
 	Unchecked []string
 }
 

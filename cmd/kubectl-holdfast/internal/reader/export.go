@@ -22,7 +22,6 @@ type ExportNeeds struct {
 
 // ReadForExport reads the objects of an export, of one namespace or of all.
 // A missing permission is an error, because the export would be incomplete.
-// Only the permission for subnets may be missing, as it is in roles that were written for an earlier release.
 func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs ExportNeeds) (*export.Objects, error) {
 	o := &export.Objects{Namespace: namespace}
 	listInto := func(into *[]*unstructured.Unstructured, of schema.GroupVersionResource, namespace string) error {
@@ -56,11 +55,7 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, needs Expo
 	}
 	return o, runParallel(append(calls,
 		func() error {
-			err := ignoreMissingKind(listInto(&o.Subnets, spiderpool.WithResource("spidersubnets"), ""))
-			if o.SubnetsHidden = isForbidden(err); o.SubnetsHidden {
-				return nil
-			}
-			return err
+			return ignoreMissingKind(listInto(&o.Subnets, spiderpool.WithResource("spidersubnets"), ""))
 		},
 		func() error { return listInto(&o.Configs, spiderpool.WithResource("spidermultusconfigs"), "") },
 		func() error {

@@ -276,9 +276,6 @@ func (t *trial) listWarnings(ctx context.Context) map[types.UID][]*corev1.Event 
 
 func (t *trial) explainWait(pod *corev1.Pod, patience time.Duration, events func() map[types.UID][]*corev1.Event) obstacle {
 	if ended := terminationOf(pod); ended != nil {
-		if strings.Contains(ended.Message, "No help topic") {
-			return obstacle{text: "the node's image of Holdfast is too old for a trial: upgrade the chart", isFinal: true}
-		}
 		return obstacle{text: fmt.Sprintf("its program has ended with code %d: %s", ended.ExitCode, ended.Message), isFinal: true}
 	}
 	if pod.Status.Phase == corev1.PodFailed {

@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// crdPollPeriod is how often the controller looks for the IPAMClaim CRD if it cannot watch the CRD. The RBAC
-	// rules of earlier releases do not allow that watch.
+	// crdPollPeriod is how often the controller looks for the IPAMClaim CRD while its watch of the CRD fails.
 	crdPollPeriod = time.Second
 	// The pause after a failed list of IPAMClaims grows from firstListPause to maxListPause. The first pauses
 	// cover the moment between the creation of the CRD and its first use.

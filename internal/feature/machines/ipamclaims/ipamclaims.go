@@ -12,7 +12,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
@@ -122,8 +121,7 @@ func (h *Pinner) FindByAddress(ctx context.Context, namespace string, addr netip
 	if !h.IPAMClaims.HasSynced() {
 		ipamClaims, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
 	}
-	if err != nil && !apierrors.IsForbidden(err) {
-		// The RBAC rules of earlier releases do not allow listing IPAMClaims.
+	if err != nil {
 		return holder, false, fmt.Errorf("list the IPAMClaims of namespace %s: %w", namespace, err)
 	}
 	for _, ipamClaim := range h.IPAMClaims.By(indexByBlockName, lease.Name(lease.BlockOf(addr))) {

@@ -41,8 +41,8 @@ func (h *Pinner) deleteObsoleteIPAMClaims(ctx context.Context, prefix netip.Pref
 			failed = h.deleteIPAMClaim(ctx, ipamClaim)
 		}
 		switch {
-		case apierrors.IsNotFound(failed), apierrors.IsForbidden(failed):
-			// A missing object proves nothing, and the RBAC rules of earlier releases allow no deletion.
+		case apierrors.IsNotFound(failed):
+			// A missing object proves nothing.
 		case failed != nil:
 			err = errors.Join(err, fmt.Errorf("IPAMClaim %s: %w", p.Holder().Key(), failed))
 		case obsolete:

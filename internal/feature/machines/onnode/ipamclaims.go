@@ -100,8 +100,7 @@ func (f *Feature) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.Ad
 
 // fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
 // after the interface. Interfaces of a virtual machine that share one reference each get the IPAMClaim that
-// the ipam-extensions generate. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with
-// manifests of earlier releases.
+// the ipam-extensions generate.
 func (f *Feature) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
 	if pod.Machine != "" && pod.SharesIPAMClaimReference(ifname) && !pod.IsIPAMClaimNamedAfterInterface(name, ifname) {
 		networks, err := f.fetchMachineNetworks(ctx, pod)
@@ -123,16 +122,6 @@ func (f *Feature) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname
 	}
 	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
 	found, err := f.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
-	if apierrors.IsForbidden(err) {
-		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
-		// API server is past that stage.
-		if _, err := f.OwnNode.Fetch(ctx); err != nil {
-			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
-		}
-		if found, err = f.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
-			return nil, nil
-		}
-	}
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil, fmt.Errorf("interface %s names an IPAMClaim, and the cluster lacks that kind (%w): install the CustomResourceDefinition %s "+

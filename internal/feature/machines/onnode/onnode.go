@@ -106,10 +106,10 @@ func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.P
 }
 
 // fetchMachineNetworks returns the networks of the pod's VirtualMachineInstance. It returns none if the instance
-// is gone, or if the agent lacks the RBAC permission, as with manifests of earlier releases.
+// is gone.
 func (f *Feature) fetchMachineNetworks(ctx context.Context, pod *selection.Pod) ([]kubevirt.Network, error) {
 	machine, err := kubevirt.FetchMachine(ctx, f.Kube.REST(), identity.KindMachine, pod.Object.Namespace, pod.Machine)
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+	if apierrors.IsNotFound(err) {
 		return nil, nil
 	}
 	return machine.Networks, err

@@ -13,8 +13,7 @@ const (
 	// cniConfigCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
 	// exists, the kubelet reports the node as not ready within a few seconds.
 	cniConfigCheckInterval = time.Second
-	// cniBinDir is where the chart mounts the node's directory of CNI plugins. The path is not a flag, because the
-	// image of an earlier release, which some upgrades leave in the values, would refuse one.
+	// cniBinDir is where the chart mounts the node's directory of CNI plugins.
 	cniBinDir = "/host/opt/cni/bin"
 )
 

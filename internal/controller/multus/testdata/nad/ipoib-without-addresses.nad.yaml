@@ -1,2 +1,2 @@
 name: ipoib-without-addresses
-config: '{"cniVersion":"0.3.1","name":"ipoib-without-addresses","plugins":[{"type":"ipoib","master":"ib0"},{"type":"ifacer","interfaces":["lo"],"mainPlugin":{"type":"ipoib","master":"ib0"}}]}'
+config: '{"cniVersion":"0.3.1","name":"ipoib-without-addresses","plugins":[{"type":"ipoib","master":"ib0"},{"type":"ifacer","mainPlugin":{"type":"ipoib","master":"ib0"}}]}'
