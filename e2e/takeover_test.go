@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/feature/takeover/ internal/ipam/survey/
+//scenario:covers internal/feature/takeover/ internal/ipam/survey/ internal/feature/audit/
 //scenario:takes 5m
 
 package e2e
@@ -43,6 +43,13 @@ func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	s.holdfast("takeover")
 	s.must(s.cluster.Install(s.ctx))
 
+	// The records agree at once, although no journal has these pods.
+	_, err := s.plugin("check")
+	s.must(err)
+	if shown, _ := s.plugin("show", database[0].Status.PodIP, "--history=false"); !strings.Contains(shown, database[0].Spec.NodeName) {
+		t.Errorf("show does not name the node %s", database[0].Spec.NodeName)
+	}
+
 	// Running pods notice nothing, and new ones get other addresses.
 	s.undisturbed(database, s.ready("db", 3))
 	s.scale("deployment/web", 8)
@@ -65,20 +72,5 @@ func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	s.must(err)
 	if n := strings.Count(endpoints, "\n"); n != 11 {
 		t.Errorf("%d endpoints are left for 11 pods:\n%s", n, endpoints)
-	}
-	s.replaceDemo()
-}
-
-// replaceDemo replaces the StatefulSet pods that `make demo` has left: no journal has them since
-// the change of the manager.
-func (s *scenario) replaceDemo() {
-	s.Helper()
-	sets, err := s.cluster.Kubectl(s.ctx, "", "get", "statefulsets", "--namespace=default", "--output=name")
-	s.must(err)
-	for _, set := range strings.Fields(sets) {
-		for _, step := range []string{"restart", "status"} {
-			_, err := s.cluster.Kubectl(s.ctx, "", "rollout", step, set, "--namespace=default")
-			s.must(err)
-		}
 	}
 }

@@ -141,6 +141,44 @@ func TestPodOfAnotherAddressManagerIsNoViolation(t *testing.T) {
 	}
 }
 
+// takenOver leaves web-0 as a survey does: its address is pinned to its name, and has neither lease nor journal entry.
+func takenOver(s *stored) {
+	s.Nodes[0].Journal, s.Blocks[0].Spec.Leases = []lease.Entry{}, s.Blocks[0].Spec.Leases[1:]
+}
+
+func TestKeptAddressFromBeforeATakeoverIsNoViolation(t *testing.T) {
+	machine := func(s *stored) {
+		s.Pods[0] = pod("launcher", "pod-0", "a", "10.6.0.1", identity.KindMachine, "web-0")
+		s.Nodes[0].Namespaces[0].Pod = "launcher"
+		s.Endpoints[0].Status.OwnerControllerType, s.Blocks[0].Spec.Pins[0].Kind = identity.KindMachine, identity.KindMachine
+	}
+	leasedElsewhere := func(s *stored) { s.Blocks[0].Spec.Leases[0].Addresses = []string{"10.6.0.1-10.6.0.4"} }
+	for name, c := range map[string]struct {
+		change   func(*stored)
+		isBreach bool
+	}{
+		"a StatefulSet's pod":        {func(*stored) {}, false},
+		"a machine":                  {machine, false},
+		"a machine that migrates":    {func(s *stored) { machine(s); leasedElsewhere(s) }, false},
+		"a lease of another node":    {leasedElsewhere, true},
+		"the pin of another name":    {func(s *stored) { s.Blocks[0].Spec.Pins[0].Pod = "ns/web-1" }, true},
+		"the pin of a machine":       {func(s *stored) { s.Blocks[0].Spec.Pins[0].Kind = identity.KindMachine }, true},
+		"an address without any pin": {func(s *stored) { s.Blocks[0].Spec.Pins = s.Blocks[0].Spec.Pins[1:] }, true},
+	} {
+		for _, fromStatus := range []bool{false, true} {
+			s := good()
+			takenOver(s)
+			c.change(s)
+			s.fromStatus = fromStatus
+			found := s.violations()
+			isUnassigned := slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == "a pod's address is assigned to it" })
+			if isUnassigned != c.isBreach || !c.isBreach && len(found) > 0 {
+				t.Errorf("%s, from the status %t: found %v", name, fromStatus, found)
+			}
+		}
+	}
+}
+
 // breach is a change that breaks a cluster in order, and the rule that must
 // report it.
 type breach struct {

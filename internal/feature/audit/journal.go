@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"net/netip"
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -18,6 +19,9 @@ func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 			for _, a := range ns.Addresses {
 				addr := a.Prefix.Addr()
 				i := slices.IndexFunc(n.Journal, func(e lease.Entry) bool { return e.Addr == addr })
+				if i < 0 && v.isKeptFromBeforeTakeover(addr, ns, n.UID) {
+					continue
+				}
 				if i < 0 {
 					report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
 				} else if e := &n.Journal[i]; e.State != lease.Assigned {
@@ -29,6 +33,19 @@ func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 			}
 		}
 	}
+}
+
+// isKeptFromBeforeTakeover reports whether an address is pinned to the name or the virtual machine of the pod that has it,
+// and waits for a lease. That is how a survey leaves an address that another IPAM has assigned: it gets a journal entry
+// with the next sandbox, and nobody else can get it. The target of a machine's migration is such a sandbox.
+func (v *indexedSnapshot) isKeptFromBeforeTakeover(addr netip.Addr, ns *NetworkNamespace, nodeUID string) bool {
+	pin, isPinned := v.pins[addr]
+	p := v.podOf(ns)
+	if !isPinned || p == nil || pin.Holder().Key() != addressOwnerOf(p) || pin.Holder().IsObject() != (machineOf(p) != "") {
+		return false
+	}
+	lessee, isLeased := v.BlockOf(addr).LesseeOf(addr)
+	return !isLeased || machineOf(p) != "" && lessee.UID != nodeUID
 }
 
 // entryNamesDifferentSandbox reports whether the journal entry and the network namespace belong to different pod

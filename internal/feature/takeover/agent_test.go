@@ -14,14 +14,20 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // logs keeps what is logged.
@@ -64,6 +70,36 @@ func (s *spiderpool) pins(t *testing.T) map[string]string {
 	return of
 }
 
+// violations returns what `kubectl holdfast check` finds while no agent has assigned an address.
+func (s *spiderpool) violations(t *testing.T) (found string) {
+	t.Helper()
+	kube, stored := kubernetes.NewForConfigOrDie(s.config), s.read(t)
+	snapshot := audit.Snapshot{Sticky: true}
+	snapshot.AddPods(pointers(apitest.Must[*corev1.PodList](t)(kube.CoreV1().Pods("").List(t.Context(), metav1.ListOptions{})).Items))
+	snapshot.AddStatefulSets(pointers(apitest.Must[*appsv1.StatefulSetList](t)(kube.AppsV1().StatefulSets("").List(t.Context(), metav1.ListOptions{})).Items))
+	snapshot.AddBlocks(pointers(apitest.Must[*v1alpha1.IPBlockList](t)(s.store.Kinds().IPBlocks().List(t.Context(), metav1.ListOptions{})).Items))
+	snapshot.AddEndpoints(stored.Endpoints)
+	snapshot.SetPools(stored.Pools)
+	for _, name := range []string{"spider-control-plane", "spider-worker"} {
+		snapshot.Nodes = append(snapshot.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}})
+	}
+	snapshot.SetHostsFromPodStatus()
+	for i := range snapshot.Hosts {
+		snapshot.Hosts[i].Journal = []lease.Entry{}
+	}
+	for _, v := range audit.FindViolations(snapshot) {
+		found += v.String() + "\n"
+	}
+	return found
+}
+
+func pointers[T any](items []T) (all []*T) {
+	for i := range items {
+		all = append(all, &items[i])
+	}
+	return all
+}
+
 // TestUnpreparedClusterLosesNothing installs Holdfast without the command: with Spiderpool's
 // definitions, and with pools that belong to SpiderSubnets.
 func TestUnpreparedClusterLosesNothing(t *testing.T) {
@@ -101,6 +137,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 		}
 		return ""
 	})
+	apitest.Eventually(t, func() string { return s.violations(t) })
 	// A StatefulSet from Spiderpool's time goes with its endpoints, and the other one keeps them.
 	s.run(t, "kubectl delete statefulset db && kubectl delete pod db-0 db-1 db-2 --force --grace-period=0")
 	apitest.Eventually(t, func() string {
