@@ -80,7 +80,7 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	pod := l.bear(t, "with-cards", false)
 	request := apitest.PCIDevice(1).GetRequest(pod, "cards-a")
 	first := l.post(t, "/GetProfileConfig", request).Body.String()
-	const want = `{"interface":{"addresses":["10.180.0.6/31"],"arpIgnore":1,"arpAnnounce":2},"routes":[{"destination":"10.180.0.0/16","gateway":"10.180.0.7"},`
+	const want = `{"interface":{"addresses":["10.180.0.6/31"],"arpIgnore":1,"arpAnnounce":2,"arpNotify":true},"routes":[{"destination":"10.180.0.0/16","gateway":"10.180.0.7"},`
 	if again := l.post(t, "/GetProfileConfig", request).Body.String(); !strings.HasPrefix(first, want) || strings.Contains(first, "0.0.0.0/0") || again != first {
 		t.Fatalf("the answers are %s and %s", first, again)
 	}

@@ -59,10 +59,10 @@ func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 }
 
 // NICConfigFromResult converts the result of a CNI ADD into the NIC settings for DRANET. The settings make
-// the NIC answer ARP only for its own address. They also route packets from that address through this NIC,
+// the NIC announce its address, which another NIC may have had, and answer ARP only for that address. They also route packets from that address through this NIC,
 // unless the user has configured routing rules or a VRF.
 func (r *ProfileRequest) NICConfigFromResult(ifname string, result *cni.AddResult) (c NICConfig) {
-	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
+	c.Interface.ARPIgnore, c.Interface.ARPAnnounce, c.Interface.ARPNotify = 1, 2, true
 	for _, to := range result.Routes {
 		converted := route{Destination: to.Destination.String(), Gateway: to.Gateway}
 		if !to.Gateway.IsValid() {

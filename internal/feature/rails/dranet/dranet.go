@@ -104,6 +104,7 @@ type NICConfig struct {
 		Addresses   []netip.Prefix `json:"addresses"`
 		ARPIgnore   int            `json:"arpIgnore,omitempty"`
 		ARPAnnounce int            `json:"arpAnnounce,omitempty"`
+		ARPNotify   bool           `json:"arpNotify,omitempty"`
 		VRF         any            `json:"vrf,omitempty"`
 	} `json:"interface"`
 	Routes []route       `json:"routes,omitempty"`
