@@ -8,6 +8,7 @@ package e2e
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -15,14 +16,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
-// The network's IPAM is in a second directory of plugins, and keeps its addresses on the node's disk.
+// The network's IPAM is in a second directory of plugins, and keeps its addresses on the node's disk. Its
+// definition has no configuration.
 const hostLocalNetwork = `
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata: {name: on-disk}
-spec:
-  config: '{"cniVersion": "1.0.0", "name": "on-disk", "type": "macvlan", "master": "ens192", "ipam": {"type": "elsewhere", "subnet": "10.9.200.0/24"}}'
 `
+
+// onDiskFile is that network's file on the node.
+const onDiskFile = `{"cniVersion": "1.0.0", "name": "on-disk", "type": "macvlan", "master": "ens192", "ipam": {"type": "elsewhere", "subnet": "10.9.200.0/24"}}`
 
 // callMultus calls Multus for the network namespace e2e as a runtime does, with the command in CNI_COMMAND.
 const (
@@ -40,7 +43,10 @@ func TestThickMultusServesCNI110AndASecondDirectoryAndRepeatsDroppedDELs(t *test
 		_, err := s.cluster.OnNode(s.ctx, node, script)
 		s.must(err)
 	}
-	t.Cleanup(func() { onNode("rm -rf /opt/cni-elsewhere/* /var/lib/cni/networks/on-disk") })
+	t.Cleanup(func() {
+		onNode("rm -rf /opt/cni-elsewhere/* /var/lib/cni/networks/on-disk /etc/cni/net.d/99-on-disk.conf")
+	})
+	onNode("echo '" + onDiskFile + "' >/etc/cni/net.d/99-on-disk.conf")
 	onNode("cp /opt/cni/bin/host-local /opt/cni-elsewhere/elsewhere; export CNI_COMMAND=STATUS; " + callMultus)
 	s.must(s.kubectl(hostLocalNetwork, "apply", "--filename=-"))
 	s.deployment("web", 3, template("web", s.pool("p", "10.6.26.1-10.6.26.60"), spread))
@@ -55,9 +61,14 @@ func TestThickMultusServesCNI110AndASecondDirectoryAndRepeatsDroppedDELs(t *test
 	onNode("ip netns add e2e; export CNI_COMMAND=ADD; " + callMultus)
 	onNode(`mv /run/multus/multus.sock{,.away}; export CNI_COMMAND=DEL; ` + callMultus + `
 test -e ` + onDiskAddress + `; ip netns delete e2e; mv /run/multus/multus.sock{.away,}`)
+	// The daemon gets the DEL of a second sandbox, and the network fails it.
+	second := strings.ReplaceAll(callMultus, "=e2e CNI_NETNS=/var/run/netns/e2e", "=e2e2 CNI_NETNS=/var/run/netns/e2e2")
+	onNode("ip netns add e2e2; export CNI_COMMAND=ADD; " + second)
+	onNode(`mv /opt/cni-elsewhere/elsewhere{,.away}; export CNI_COMMAND=DEL; ` + second + `
+grep -rq e2e2 /var/lib/cni/networks/on-disk; ip netns delete e2e2; mv /opt/cni-elsewhere/elsewhere{.away,}`)
 	s.must(s.kubectl("", "delete", "pod", "guest"))
-	s.await(patience, "the address is free", func(ctx context.Context) error {
-		_, err := s.cluster.OnNode(ctx, node, "test ! -e "+onDiskAddress)
+	s.await(patience, "both addresses are free", func(ctx context.Context) error {
+		_, err := s.cluster.OnNode(ctx, node, "test -z \"$(find /var/lib/cni/networks/on-disk -name '10.*')\"")
 		return err
 	})
 }

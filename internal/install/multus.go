@@ -67,7 +67,7 @@ type MultusOptions struct {
 	// uninstalled if its plugin is not there. If MeshBinDir is empty, only the node's configurations show that.
 	MeshBinDir string
 	// Plugin is the path of holdfast-multus, or the one at which the entry point leaves Multus' plugin. If it is
-	// empty, the entry point installs the plugin itself, and nothing is tried.
+	// empty, only the configuration is maintained.
 	Plugin string
 	// StatusBacklog is set if Plugin is holdfast-multus. It is a directory that has the same path on the node.
 	StatusBacklog string
@@ -140,22 +140,27 @@ type multusFileKeeper struct {
 	owner         multusOwnerCheck
 	// ownsNode is set if the last check has found no Multus of another installation.
 	ownsNode bool
-	// plugin is nil if the entry point installs the plugin itself.
+	// plugin is nil if the options name none.
 	plugin *multusPlugin
 }
 
 func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
-	k := multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == ""), owner: multusOwnerCheck{MultusOptions: o}}
-	k.files.StatusBacklog = o.StatusBacklog
+	k := multusFileKeeper{MultusOptions: o, files: o.newFiles(), owner: multusOwnerCheck{MultusOptions: o}}
 	if o.Plugin != "" {
 		k.plugin = &multusPlugin{MultusOptions: o}
 	}
 	return k
 }
 
+func (o MultusOptions) newFiles() *cniconf.Multus {
+	files := cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == "")
+	files.StatusBacklog, files.IsThick = o.StatusBacklog, o.Daemon.SocketDir != ""
+	return files
+}
+
 // waitForNextSync waits for multusFileSyncPeriod, and returns false if ctx has ended. It returns early if Multus'
-// configuration file is deleted. If Cilium has
-// renamed the file, the wait lasts backoffAfterCiliumRename, because Cilium would rename every new copy too.
+// configuration file is deleted. If Cilium has renamed the file, the wait lasts backoffAfterCiliumRename, because
+// Cilium would rename every new copy too.
 func (k *multusFileKeeper) waitForNextSync(ctx context.Context) bool {
 	for range multusFileSyncPeriod / confExistenceCheckPeriod {
 		if !clock.Sleep(ctx, confExistenceCheckPeriod, nil) {

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/invoke"
 	cniversion "github.com/containernetworking/cni/pkg/version"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -49,6 +50,8 @@ type multusPlugin struct {
 	// verdict is the result of the last trial, and hasPassed is set once any trial has passed.
 	verdict                atomic.Pointer[error]
 	hasPassed, isInstalled atomic.Bool
+	// endedSince has the sandboxes whose record has outlived them, each with the time at which that was noticed.
+	endedSince map[string]time.Time
 }
 
 // keepCalling tries the plugin again and again until ctx ends. In between, it repeats the DELs that the thick
@@ -63,7 +66,7 @@ func (p *multusPlugin) keepCalling(ctx context.Context) {
 		case err != nil:
 			wait = multusLateRetry
 		case p.Daemon.CacheDir != "":
-			p.repeatDroppedDELs(ctx, request)
+			p.repeatDroppedDELs(ctx, request, time.Now())
 		}
 		if !clock.Sleep(ctx, wait, nil) {
 			return
@@ -91,11 +94,49 @@ func (p *multusPlugin) try(ctx context.Context) (request map[string]any, err err
 	if err != nil {
 		return nil, err
 	}
+	if err := p.findClusterNetwork(ctx, request); err != nil {
+		return nil, err
+	}
 	if p.Daemon.SocketDir == "" {
 		return request, p.addMissingPod(ctx, request)
 	}
 	request["daemonSocketDir"] = p.Daemon.SocketDir
 	return request, p.tryDaemon(ctx, request, defaultPlugins)
+}
+
+// findClusterNetwork looks for the network that every pod needs, because Multus answers for a missing pod before it
+// loads any. A definition without a configuration needs its file. One that does not exist yet passes: it can only be
+// created once Holdfast is installed, and pods have to wait for it.
+func (p *multusPlugin) findClusterNetwork(ctx context.Context, request map[string]any) error {
+	name, _ := request["clusterNetwork"].(string)
+	if name == "" {
+		return nil
+	}
+	client, err := p.connectAsPlugin()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, multusCallTimeout)
+	defer cancel()
+	answer, err := client.Get().AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces", p.Namespace, "network-attachment-definitions", name).
+		SetHeader("Accept", "application/json").DoRaw(ctx)
+	var network struct{ Spec struct{ Config string } }
+	if err == nil {
+		err = json.Unmarshal(answer, &network)
+	}
+	switch {
+	case apierrors.IsNotFound(err) || network.Spec.Config != "":
+		return nil
+	case err != nil:
+		return fmt.Errorf("read the default network %s/%s: %w", p.Namespace, name, err)
+	}
+	for _, dir := range p.newFiles().NetworkDirs() {
+		if _, err = libcni.LoadNetworkConf(dir, name); err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("the default network %s/%s has no spec.config, and Multus finds no file for it (%w). "+
+		"Install that network's plugin, or correct multus.multusCNI.defaultCniCRName", p.Namespace, name, err)
 }
 
 // addMissingPod sends the ADD of a pod that does not exist. The plugin reads its configuration, reaches its daemon

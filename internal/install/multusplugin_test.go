@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
+	"github.com/holdfast-ipam/holdfast/internal/network/cniconf"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -192,9 +193,98 @@ func TestDELIsRepeatedOnlyForASandboxThatIsGone(t *testing.T) {
 	write(t, n.calls(), "")
 	delete(request, "runtimeConfig")
 	for range 2 {
-		n.plugin.repeatDroppedDELs(t.Context(), request)
+		n.plugin.repeatDroppedDELs(t.Context(), request, time.Now())
 	}
 	hasContent(t, n.calls(), "DEL gone 8080\n")
+}
+
+// The thin plugin has the same library as the daemon, and stands in for it.
+func TestFailedDELOfAnyInterfaceIsRepeatedUntilItSucceedsOrIsGivenUp(t *testing.T) {
+	sandbox := nettest.New(t)
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	request := apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+	n.plugin.Daemon = MultusDaemon{CacheDir: n.cacheDir(), NetnsDir: t.TempDir()}
+	request["delegates"] = append(request["delegates"].([]any), map[string]any{"cniVersion": "1.0.0", "name": "second", "type": "second"})
+	request[cniconf.KeepRecordKey] = true
+	second := filepath.Join(n.MeshBinDir, "second")
+	writeScript(t, second, `[ ! -e "$0.$CNI_COMMAND.$CNI_CONTAINERID" ] || { echo '{"code": 11, "msg": "later"}'; exit 1; }
+echo "$CNI_COMMAND $CNI_CONTAINERID" >>"$0.calls"; echo '{"cniVersion": "1.0.0"}'`)
+	write(t, second+".ADD.unborn", "")
+	for _, name := range []string{"healed", "hopeless", "unborn"} {
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+		apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
+		args := invoke.Args{ContainerID: name, NetNS: filepath.Join(n.plugin.Daemon.NetnsDir, name), IfName: "eth0", PluginArgs: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", name}}}
+		if err := os.Symlink(sandbox.Path, args.NetNS); err != nil {
+			t.Fatal(err)
+		}
+		write(t, second+".DEL."+name, "")
+		for _, args.Command = range []string{"ADD", "DEL"} {
+			if err := untilAnswered(func() error { return n.plugin.call(t.Context(), request, args) }); (err == nil) != (args.Command == "ADD" && name != "unborn") {
+				t.Fatalf("the %s of %s ends with %v", args.Command, name, err)
+			}
+		}
+		if err := errors.Join(os.Remove(args.NetNS), n.admin.CoreV1().Pods("default").Delete(t.Context(), name, *metav1.NewDeleteOptions(0))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	delete(request, cniconf.KeepRecordKey)
+	write(t, second+".calls", "")
+	began := time.Now()
+	leaves := func(after time.Duration, want string) {
+		t.Helper()
+		n.plugin.repeatDroppedDELs(t.Context(), request, began.Add(after))
+		var names []string
+		for _, f := range apitest.Must[[]os.DirEntry](t)(os.ReadDir(n.cacheDir())) {
+			names = append(names, f.Name())
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("after %s, the cache has %s, want %s", after, got, want)
+		}
+	}
+	leaves(0, "healed hopeless results unborn")
+	if err := os.Remove(second + ".DEL.healed"); err != nil {
+		t.Fatal(err)
+	}
+	leaves(endedSandboxLifetime, "hopeless results unborn")
+	leaves(endedSandboxLifetime+time.Minute, "results")
+	hasContent(t, second+".calls", "DEL healed\n")
+}
+
+func TestTrialNoticesThatTheDefaultNetworkLacksItsFile(t *testing.T) {
+	n := newStagedNode(t)
+	n.isNotReady(t, "not been tried")
+	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "multus-cni-network", "plugins": [
+		{"type": "multus", "kubeconfig": %q, "cniConf": %q, "cniDir": %q, "clusterNetwork": "k8s-pod-network", "multusNamespace": "kube-system"}]}`,
+		n.Kubeconfig, n.ConfDir, n.cacheDir()))
+	apitest.Must[map[string]any](t)(n.plugin.try(t.Context())) // The network may be created after the installation.
+	apitest.Eventually(t, func() string {
+		if err := n.admin.CoreV1().RESTClient().Post().AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces/kube-system/network-attachment-definitions").
+			SetHeader("Content-Type", "application/json").
+			Body([]byte(`{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": "k8s-pod-network"}}`)).Do(t.Context()).Error(); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	if _, err := n.plugin.try(t.Context()); err == nil {
+		t.Error("the trial passes without the file")
+	}
+	n.isNotReady(t, "kube-system/k8s-pod-network has no spec.config")
+
+	write(t, filepath.Join(n.ConfDir, "10-calico.conflist"), `{"cniVersion": "1.0.0", "name": "k8s-pod-network", "plugins": [{"type": "own"}]}`)
+	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
+	n.updated(t)
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "plain"}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+	apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
+	installed, _, err := cniconf.MultusRequest(apitest.Must[[]byte](t)(os.ReadFile(n.confPath)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := invoke.Args{Command: "ADD", ContainerID: "plain", NetNS: nettest.New(t).Path, IfName: "eth0", PluginArgs: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "plain"}}}
+	if err := untilAnswered(func() error { return n.plugin.call(t.Context(), installed, args) }); err != nil {
+		t.Fatal(err)
+	}
+	hasContent(t, n.calls(), "ADD plain \n")
 }
 
 func TestProbeFailsWithTheReason(t *testing.T) {

@@ -13,6 +13,8 @@
 {{- $paths := include "holdfast.multusDaemonPaths" . | fromJson -}}
 {{- $plugin := "/var/lib/multus/multus" -}}
 {{- $backlog := include "holdfast.multusStatusBacklog" . -}}
+{{- /* Multus' own directory of networks. holdfast-multus looks there itself, so only its trial of a named network needs it. */ -}}
+{{- $ownDir := and (or (not $backlog) (eq $delegates "named")) "/etc/cni/multus" -}}
 {{- range list $multus.name $installer }}
 apiVersion: v1
 kind: ServiceAccount
@@ -141,7 +143,7 @@ subjects:
 {{- end }}
 {{- /* The plugin on the node passes the settings of networks on. The daemon ends unless it makes a configuration from
 another one: it makes one from its own file, and nothing reads it. */}}
-{{- $daemon := dict "cniVersion" "1.0.0" "chrootDir" "/hostroot" "socketDir" "/hostroot/run/multus" "cniDir" "/hostroot/var/lib/cni/multus" "confDir" "/hostroot/etc/cni/multus/net.d" "logToStderr" true "cniConfigDir" "/dev/shm" "multusAutoconfigDir" "/etc/multus" "multusMasterCNI" "daemon.json" }}
+{{- $daemon := dict "cniVersion" "1.0.0" "chrootDir" "/hostroot" "socketDir" "/hostroot/run/multus" "cniDir" "/hostroot/var/lib/cni/multus" "logToStderr" true "cniConfigDir" "/dev/shm" "multusAutoconfigDir" "/etc/multus" "multusMasterCNI" "daemon.json" }}
 {{- with $multus.log.logLevel }}{{ $_ := set $daemon "logLevel" . }}{{ end }}
 {{- $files := dict }}
 {{- if $thick }}{{ $_ := set $files "daemon.json" (toPrettyJson $daemon) }}{{ end }}
@@ -329,6 +331,8 @@ spec:
               mountPath: /hostroot
               mountPropagation: HostToContainer
             # The daemon looks for these at the paths that they have on the node.
+            - {name: cni-conf, mountPath: {{ $confRoot }}, readOnly: true}
+            - {name: multus-conf, mountPath: {{ $ownDir }}, readOnly: true}
             {{- range $i, $path := $paths.mounts }}
             - name: plugins-{{ $i }}
               mountPath: {{ $path | quote }}
@@ -406,13 +410,16 @@ spec:
               mountPath: /run/multus
             - name: cni-conf
               mountPath: {{ $confRoot }}
+            {{- with $ownDir }}
+            - {name: multus-conf, mountPath: {{ . }}, readOnly: true}
+            {{- end }}
             {{- with $backlog }}
             - {name: status-backlog, mountPath: {{ . }}}
             {{- end }}
             {{- if $thick }}
             # The daemon creates the directory of its socket anew at each start.
             - {name: run, mountPath: /host/run, readOnly: true}
-            - {name: cache, mountPath: /host/var/lib/cni/multus, readOnly: true}
+            - {name: cache, mountPath: /host/var/lib/cni/multus}
             - {name: netns, mountPath: {{ $netns | quote }}, readOnly: true}
             {{- range $i, $path := $paths.mounts }}
             {{- range $j, $further := $paths.further }}
@@ -437,6 +444,12 @@ spec:
           hostPath:
             path: {{ $confRoot }}
             type: DirectoryOrCreate
+        {{- with $ownDir }}
+        - name: multus-conf
+          hostPath:
+            path: {{ . }}
+            type: DirectoryOrCreate
+        {{- end }}
         {{- with $backlog }}
         - name: status-backlog
           hostPath:

@@ -171,7 +171,7 @@ func TestConfigurationThatCannotBeRepairedIsNamed(t *testing.T) {
 	const (
 		provider = `{"name":"p","plugins":[{"type":"calico"}]}`
 		meshed   = `{"name":"p","plugins":[{"type":"calico"},` + mesh + `]}`
-		own      = `{"name":"holdfast","holdfast.dev/plugins":["ptp"],"plugins":[{"type":"ptp"}]}`
+		own      = `{"name":"holdfast","holdfast.dev/file":"10-holdfast.conflist","holdfast.dev/plugins":["ptp"],"plugins":[{"type":"ptp"}]}`
 	)
 	for _, test := range []struct {
 		claim     string

@@ -21,8 +21,6 @@ const (
 	// configuration list. Multus uses the CNI version of the pod's network. Most network plugins, and the
 	// networks that Holdfast generates, have version 0.3.1.
 	chainedPluginCNIVersion = "0.3.1"
-	// PodAnnotationsCapability makes containerd and CRI-O pass a pod's annotations to a plugin.
-	PodAnnotationsCapability = "io.kubernetes.cri.pod-annotations"
 )
 
 var errNoMultus = errors.New("the configuration does not call Multus")
@@ -31,6 +29,10 @@ var errNoMultus = errors.New("the configuration does not call Multus")
 type Multus struct {
 	// StatusBacklog is set if the plugin is holdfast-multus, and names the directory for its late network statuses.
 	StatusBacklog string
+	// IsThick is set if the plugin calls a daemon.
+	IsThick bool
+	// DefaultDir is Multus' own directory of networks. This process need not see it if the plugin is holdfast-multus.
+	DefaultDir string
 
 	dir      string
 	binaries meshBinaries
@@ -44,7 +46,7 @@ type Multus struct {
 // plugins, or "" if it is not mounted. defaultIsNodes says that Multus' entry point takes the default network
 // from dir.
 func NewMultus(dir, binDir string, defaultIsNodes bool) *Multus {
-	return &Multus{dir: dir, binaries: meshBinaries{dir: binDir}, defaultIsNodes: defaultIsNodes}
+	return &Multus{DefaultDir: multusDefaultDir, dir: dir, binaries: meshBinaries{dir: binDir}, defaultIsNodes: defaultIsNodes}
 }
 
 func isMultusPlugin(pluginType string) bool { return strings.HasPrefix(pluginType, "multus") }
@@ -106,10 +108,8 @@ func (m *Multus) Write(name string, generated []byte) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if m.StatusBacklog != "" {
-		if generated, err = configureOwnPlugin(conf, m.StatusBacklog); err != nil {
-			return "", err
-		}
+	if generated, err = m.addSettings(conf); err != nil {
+		return "", err
 	}
 	// Istio's installer accepts its copy only if the main file is a list.
 	targets, usedByRuntime := n.listTargets(files)
@@ -131,20 +131,6 @@ func (m *Multus) Write(name string, generated []byte) (path string, err error) {
 		return "", err
 	}
 	return filepath.Join(m.dir, name), removeFile(m.dir, otherName)
-}
-
-// configureOwnPlugin adds what holdfast-multus needs to spare the API server, and returns the encoded result. Multus'
-// own program ignores both keys.
-func configureOwnPlugin(conf map[string]any, statusBacklog string) ([]byte, error) {
-	multus := findMultus(conf)
-	if multus == nil {
-		return nil, errNoMultus
-	}
-	capabilities := map[string]any{PodAnnotationsCapability: true}
-	declared, _ := multus["capabilities"].(map[string]any)
-	maps.Copy(capabilities, declared)
-	multus["capabilities"], multus["statusBacklog"] = capabilities, statusBacklog
-	return json.Marshal(conf)
 }
 
 // replaceUnfitDefaultNetwork gives Multus another default network if the entry point has selected one that
@@ -248,7 +234,7 @@ type MultusFile struct {
 	Name string
 	// Kubeconfig is the path of the plugin's credentials. It is empty for another chart's thick plugin.
 	Kubeconfig string
-	// NamesItsDirectory is set if Multus looks for networks in the directory of this file. Every release of the
+	// NamesItsDirectory is set if the key cniConf has the directory of this file. Every release of the
 	// chart configures that, and Multus' own manifests do not.
 	NamesItsDirectory bool
 }

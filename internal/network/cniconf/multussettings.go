@@ -1,0 +1,54 @@
+package cniconf
+
+import (
+	"encoding/json"
+	"maps"
+
+	"github.com/containernetworking/cni/libcni"
+)
+
+const (
+	// PodAnnotationsCapability makes containerd and CRI-O pass a pod's annotations to a plugin.
+	PodAnnotationsCapability = "io.kubernetes.cri.pod-annotations"
+	// KeepRecordKey makes Multus keep its record of a sandbox after a DEL that has failed. Without the record, the
+	// next DEL needs the API server and the pod, and otherwise succeeds without calling any network.
+	KeepRecordKey = "retryDeleteOnError"
+	// multusDefaultDir is where Multus looks for networks unless it is told another directory. Istio's mode for
+	// Multus puts its file there.
+	multusDefaultDir = "/etc/cni/multus/net.d"
+)
+
+// NetworkDirs returns the directories in which the plugin looks for the file of a network without spec.config, in
+// their order. Such a network usually stands for the cluster's own, which is among the node's configurations.
+func (m *Multus) NetworkDirs() []string {
+	if m.StatusBacklog != "" {
+		return []string{m.DefaultDir, m.dir}
+	}
+	// Multus' own programs take a single directory.
+	if files, _ := libcni.ConfFiles(m.DefaultDir, []string{".conf", ".conflist", ".json"}); len(files) > 0 {
+		return []string{m.DefaultDir}
+	}
+	return []string{m.dir}
+}
+
+// addSettings adds the keys that Multus' entry point cannot write, and returns the encoded result.
+func (m *Multus) addSettings(conf map[string]any) ([]byte, error) {
+	multus := findMultus(conf)
+	if multus == nil {
+		return nil, errNoMultus
+	}
+	// The entry point names the directory in cniConf, which Multus ignores.
+	dirs := m.NetworkDirs()
+	multus["confDir"] = dirs[len(dirs)-1]
+	// Behind Multus' own thin plugin, nothing would end the repetitions of a DEL that cannot succeed.
+	if m.StatusBacklog != "" || m.IsThick {
+		multus[KeepRecordKey] = true
+	}
+	if m.StatusBacklog != "" { // Only holdfast-multus reads these.
+		capabilities := map[string]any{PodAnnotationsCapability: true}
+		declared, _ := multus["capabilities"].(map[string]any)
+		maps.Copy(capabilities, declared)
+		multus["capabilities"], multus["statusBacklog"], multus["firstConfDir"] = capabilities, m.StatusBacklog, dirs[0]
+	}
+	return json.Marshal(conf)
+}
