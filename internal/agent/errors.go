@@ -14,6 +14,9 @@ import (
 // ErrRetrySoon marks an error that clears within seconds, so the plugin retries the request.
 var ErrRetrySoon = errors.New("not known yet")
 
+// ErrStopping marks a request that the agent's stop has interrupted. The plugin repeats it for the next agent.
+var ErrStopping = errors.New("the agent stops")
+
 // CNIError converts any error of the agent to a CNI error (CNI spec, "Error"). Code 11 asks the runtime to
 // retry; code 7 means that the request or an object is invalid.
 func CNIError(err error) *cni.Error {
@@ -32,7 +35,7 @@ func InvalidConfigError(err error) error {
 // status it returns the error to the runtime.
 func HTTPStatus(err error, e *cni.Error) int {
 	switch {
-	case errors.Is(err, lease.ErrNotStarted), errors.Is(err, ErrRetrySoon):
+	case errors.Is(err, lease.ErrNotStarted), errors.Is(err, ErrRetrySoon), errors.Is(err, ErrStopping):
 		return http.StatusServiceUnavailable
 	case e.Code == uint(cnitypes.ErrTryAgainLater):
 		return http.StatusInternalServerError

@@ -89,6 +89,15 @@ func (p *Pods) ForAdd(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
 	if pod, ok := p.WaitFor(ctx, want); ok {
 		return pod, refuseEndedPod(want, pod)
 	}
+	pod, err := p.Fetch(ctx, want)
+	if err != nil {
+		return nil, err
+	}
+	return pod, refuseEndedPod(want, pod)
+}
+
+// Fetch reads the pod of a CNI request from the API server. The error is a [*cni.Error] if the pod is gone.
+func (p *Pods) Fetch(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
 	pod, err := p.client.Pods(want.Namespace).Get(ctx, want.Name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -99,7 +108,7 @@ func (p *Pods) ForAdd(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
 		return nil, podGoneError(want, fmt.Sprintf("the pod of that name now has UID %s", pod.UID))
 	}
 	identity.AnticipateAdoption(pod)
-	return pod, refuseEndedPod(want, pod)
+	return pod, nil
 }
 
 // podGoneError returns the error for an ADD whose pod must not get addresses.

@@ -10,7 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
@@ -38,15 +40,19 @@ func Listen(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// Serve answers requests on the listener until ctx ends, and lets requests in progress finish.
+// stopPatience is how long a request may go on when the agent stops. One that takes longer waits for something.
+const stopPatience = 500 * time.Millisecond
+
+// Serve answers requests on the listener until ctx ends. It then cancels those that do not finish soon, with the cause
+// [ErrStopping].
 func Serve(ctx context.Context, l net.Listener, handler http.Handler) error {
-	// Requests in progress are cancelled only after a restore of etcd, when the agent restarts at once.
-	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
+	requests, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() {
-		if errors.Is(context.Cause(ctx), restore.ErrRestored) {
-			cancel()
+		if !errors.Is(context.Cause(ctx), restore.ErrRestored) { // After a restore of etcd, no request may finish.
+			clock.Sleep(requests, stopPatience, nil)
 		}
+		cancel(ErrStopping)
 	})()
 	server := &http.Server{
 		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout,

@@ -3,11 +3,14 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
+	"time"
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -32,7 +35,7 @@ func (a *Agent) effectiveCoordinator() *v2beta1.SpiderCoordinator {
 }
 
 // handleCoordinatorSettingsRequest returns the coordinator plugin's settings for a pod, and notes that the plugin takes
-// care of the interface's default route. It reads only caches, so no pod start waits for the API server.
+// care of the interface's default route. A pod that is in the cache does not wait for the API server.
 func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
 	if !a.coordinators.HasSynced() || !a.pods.Informer.HasSynced() {
 		return nil, retrySoonError("the agent has just started and has not read the cluster's SpiderCoordinator yet")
@@ -41,9 +44,9 @@ func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.Coo
 	if err != nil {
 		return nil, err
 	}
-	cached, ok := a.pods.WaitFor(ctx, q.Pod)
-	if !ok {
-		return nil, retrySoonError(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", q.Pod.Namespace, q.Pod.Name, q.Pod.UID))
+	cached, err := a.findPodToCoordinate(ctx, q.Pod)
+	if err != nil {
+		return nil, err
 	}
 	pod := a.decodePod(cached)
 	if err := a.checkPodMayUseNetwork(pod, q.Interface); err != nil {
@@ -58,6 +61,23 @@ func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.Coo
 		result.WithheldGateways = a.routeNotes.markCoordinated(podInterfaceOf(q.Attachment))
 	}
 	return result, nil
+}
+
+// uncachedPodTimeout bounds the read that tells a pod which the watch does not show yet from one that was deleted.
+const uncachedPodTimeout = time.Second
+
+// findPodToCoordinate returns the pod of a request. The plugin repeats its request unless the pod is known to be gone.
+func (a *Agent) findPodToCoordinate(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
+	if pod, ok := a.pods.WaitFor(ctx, want); ok {
+		return pod, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, uncachedPodTimeout)
+	defer cancel()
+	pod, err := a.pods.Fetch(ctx, want)
+	if _, isGone := errors.AsType[*cni.Error](err); err != nil && !isGone {
+		return nil, retrySoonError(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", want.Namespace, want.Name, want.UID))
+	}
+	return pod, err
 }
 
 // coordinatorSettings converts a SpiderCoordinator, which may be nil, to the plugin's settings. mode is the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -57,6 +58,9 @@ func registerCNIHandler[Q, R any](mux *http.ServeMux, a *Agent, pattern string, 
 			}
 			return serve(ctx, q)
 		})
+		if err != nil && errors.Is(context.Cause(r.Context()), agent.ErrStopping) {
+			err = fmt.Errorf("%w: %w", agent.ErrStopping, err)
+		}
 		switch {
 		case err != nil:
 			e := agent.CNIError(err)

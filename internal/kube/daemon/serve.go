@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -90,13 +91,18 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 	})
 }
 
-// RunServer serves requests on a listener until ctx ends, and then drains the in-flight requests.
+// RunServer serves requests on a listener until ctx ends, and then drains the in-flight requests. It breaks off those
+// that take too long, which is no failure of the program.
 func RunServer(ctx context.Context, server *http.Server, l net.Listener) error {
 	stopped := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), ShutdownDrainTimeout)
 		defer cancel()
-		stopped <- server.Shutdown(drain)
+		err := server.Shutdown(drain)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = server.Close()
+		}
+		stopped <- err
 	})
 	err := server.Serve(l)
 	if stop() { // Serve failed before ctx ended.
