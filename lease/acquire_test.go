@@ -129,8 +129,8 @@ func TestLateAddAndDelOfOldSandboxChangeNothing(t *testing.T) {
 			}
 			late := lease.Sandbox{Owner: web.owner(), Container: "late"}
 			for range 2 {
-				if released, err := a.Release(late); err != nil || len(released) != 0 {
-					w.Errorf("the DEL of a sandbox that is no more gave %v back, %v", released, err)
+				if released := a.Release(late); len(released) != 0 {
+					w.Errorf("the DEL of a sandbox that is no more gave %v back", released)
 				}
 				a.restart()
 				if !a.Has(lease.Sandbox{Owner: web.owner(), Container: now.id}, now.addrs[0]) {
@@ -151,9 +151,9 @@ func TestGCKeepsWhatOneOfSeveralSandboxesHas(t *testing.T) {
 		web := w.pod("web-0", a)
 		old, now := a.add(web, p), a.add(web, p)
 		for _, valid := range []string{now.id, "none"} {
-			released, err := a.ReleaseInvalid("net", func(container, _ string) bool { return container == valid })
-			if want := valid == "none"; err != nil || len(released) > 0 != want {
-				w.Errorf("with %s valid, of %s and %s, GC gave %v back, %v", valid, old.id, now.id, released, err)
+			released := a.ReleaseInvalid("net", func(container, _ string) bool { return container == valid })
+			if want := valid == "none"; len(released) > 0 != want {
+				w.Errorf("with %s valid, of %s and %s, GC gave %v back", valid, old.id, now.id, released)
 			}
 		}
 	})
@@ -311,11 +311,9 @@ func TestGCReleasesWhatTheRuntimeDoesNotName(t *testing.T) {
 		}
 		ready := w.recreate(member, a, a)
 		a.prepare(ready, p) // no sandbox yet
-		if _, err := a.ReleaseInvalid("net", func(container, iface string) bool {
+		a.ReleaseInvalid("net", func(container, iface string) bool {
 			return container == kept.id && iface == ifname
-		}); err != nil {
-			w.Fatal(err)
-		}
+		})
 		a.wantState(kept.addrs[0], lease.Assigned)
 		a.wantState(gone.addrs[0], lease.Cooling)
 		a.wantState(member.addrs[0], lease.Assigned)
@@ -328,9 +326,8 @@ func TestReleasePodGivesBackAllOfIt(t *testing.T) {
 		a := w.node("a")
 		v4, v6 := pool("v4", 0, "10.0.0.0-10.0.0.15"), pool("v6", 0, "fd00::-fd00::f")
 		web, other := a.add(w.pod("web", a), v4, v6), a.add(w.pod("other", a), v4)
-		released, err := a.ReleasePod(web.uid)
-		if err != nil || len(released) != 2 {
-			w.Errorf("released %v, %v", released, err)
+		if released := a.ReleasePod(web.uid); len(released) != 2 {
+			w.Errorf("released %v", released)
 		}
 		a.wantState(web.addrs[0], lease.Cooling)
 		a.wantState(web.addrs[1], lease.Cooling)
@@ -346,9 +343,7 @@ func TestReleasePodLeavesTheNextPodOfTheName(t *testing.T) {
 		p := pool("p", 0, "10.0.0.0-10.0.0.15")
 		gone := a.add(w.pod("web", a), p)
 		next := a.add(w.pod("web", a), p)
-		if _, err := a.ReleasePod(gone.uid); err != nil {
-			w.Fatal(err)
-		}
+		a.ReleasePod(gone.uid)
 		a.wantState(gone.addrs[0], lease.Cooling)
 		a.wantState(next.addrs[0], lease.Assigned)
 	})
@@ -430,9 +425,7 @@ func TestAddressIsKeptForTheNextTryOfItsPod(t *testing.T) {
 		web, other := w.pod("web", a), w.pod("other", a)
 		for range 3 {
 			s := a.add(web, p)
-			if _, err := a.Release(lease.Sandbox{Owner: web.owner(), Container: s.id, Rest: 3 * coolDown}); err != nil {
-				w.Fatal(err)
-			}
+			a.Release(lease.Sandbox{Owner: web.owner(), Container: s.id, Rest: 3 * coolDown})
 			w.pass(2 * coolDown)
 			a.tidy()
 			if got, err := a.tryAdd(w.Context(), other, p); !isExhausted(err) {

@@ -132,9 +132,7 @@ const aheadFor = 5 * time.Minute
 
 func (n *node) releasePod(uid string) {
 	n.w.Helper()
-	if _, err := n.ReleasePod(uid); err != nil {
-		n.w.Fatal(err)
-	}
+	n.ReleasePod(uid)
 }
 
 // The ADD knows the network's configuration. The next pod of the name may name other pools.

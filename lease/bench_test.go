@@ -73,9 +73,7 @@ func BenchmarkPodComesAndGoes(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				n.acquire(b, "uid")
-				if _, err := n.Release(lease.Sandbox{Owner: lease.Owner{PodUID: "uid", Interface: ifname}, Container: "container-of-uid"}); err != nil {
-					b.Fatal(err)
-				}
+				n.Release(lease.Sandbox{Owner: lease.Owner{PodUID: "uid", Interface: ifname}, Container: "container-of-uid"})
 				n.now = n.now.Add(coolDown)
 				if err := n.Tidy(b.Context()); err != nil {
 					b.Fatal(err)

@@ -142,7 +142,7 @@
 //	Placing   -> Assigned   D, then the answer
 //	Retained  -> Assigned   C: confirm the pin, unless the UID is the same; D, then the answer
 //	(none)    -> Assigned   D: Retained, C: take over, D, then the answer
-//	Assigned  -> Retained   D, then the answer; likewise to Cooling
+//	Assigned  -> Retained   D if the disk works, then the answer; likewise to Cooling
 //	Retained  -> Cooling    C: the pin is gone, D; likewise from Placing
 //	free      -> (none)     D: Yielding, C: the lease ends, D
 //
@@ -204,6 +204,20 @@
 // The node does two things for its part. It makes no new assignment once it has not seen its Node object for half
 // the hold-down ([Lessee.Trust]). And before it is trusted again, it writes each of its blocks unchanged. The
 // fencer reads the block before the Node, so it either sees that the node is back, or fails with a conflict.
+//
+// # A disk that takes no writes
+//
+// A release needs no disk. It stays in memory until a write succeeds, and a crash before that is like a DEL that
+// never came. Each assignment writes all earlier changes with its own, so the node assigns nothing meanwhile, and
+// leases nothing for its pods ([Lessee.DiskError]).
+//
+// It still yields, so that its pods' successors can start on other nodes. The disk then keeps an entry for an address
+// whose lease has ended, as after a fence. That is harmless under three conditions (yield.go):
+//
+//   - The entry's pod has ended, so no ADD asks for the entry.
+//   - The next lessee writes each of its blocks before it assigns, so a yield that is still in flight fails.
+//   - A restore of etcd, which brings the pod back, does not bring the assignment back. The entry has no pin, and the
+//     caller releases the sandboxes that it sees to be gone before it replays the journal.
 //
 // # Lost records
 //

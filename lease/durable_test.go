@@ -76,11 +76,8 @@ func durable(w *world, a *node) {
 		}
 	}
 	del := func(s sandbox) {
-		for {
-			if _, err := a.Release(lease.Sandbox{Owner: s.owner(), Container: s.id}); !again(err) {
-				return
-			}
-		}
+		a.del(s)
+		again(a.DiskError())
 	}
 	web, one := w.member("web-0", a), w.pod("one", a)
 	first, other := add(web), add(one)
@@ -282,9 +279,7 @@ func TestWritesOfTheJournalFollowOneAnother(t *testing.T) {
 		})
 		w.settle()
 		calls.Go(func() {
-			if _, err := a.Release(lease.Sandbox{Owner: web.owner(), Container: s.id}); err != nil {
-				w.Error(err)
-			}
+			a.Release(lease.Sandbox{Owner: web.owner(), Container: s.id})
 		})
 		w.settle()
 		if n := len(*writes); n != 1 {
@@ -310,9 +305,8 @@ func TestFailedWriteIsMadeUpFor(t *testing.T) {
 				a.diskFault = nil
 				return fault
 			}
-			if _, err := a.Release(lease.Sandbox{Owner: s.owner(), Container: s.id}); err == nil {
-				w.Error("released without a disk")
-			}
+			a.del(s)
+			w.wantErr(a.DiskError(), lease.ErrUnwritable)
 			a.add(w.pod("other", a), p)
 			a.restart()
 			a.wantState(s.addrs[0], lease.Cooling)

@@ -98,8 +98,8 @@ func TestRecalledPodStaysItsMachines(t *testing.T) {
 		if e.Identity() != vm.identity() || e.PodName() != vm.name {
 			t.Errorf("the journal says that %s is of %s, for pod %s", e.Addr, e.Identity(), e.PodName())
 		}
-		if released, err := a.ReleasePod(vm.uid); err != nil || len(released) != 1 {
-			t.Fatalf("released %v, %v", released, err)
+		if released := a.ReleasePod(vm.uid); len(released) != 1 {
+			t.Fatalf("released %v", released)
 		}
 		w.pass(time.Minute)
 		a.tidy()

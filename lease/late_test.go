@@ -141,9 +141,7 @@ func TestRetainedAddressOfAnUnknownPoolComesBack(t *testing.T) {
 			w.Fatal(err)
 		}
 		a.Trust(time.Now().Add(time.Hour))
-		if _, err := a.ReleasePod(web.uid); err != nil {
-			w.Fatal(err)
-		}
+		a.ReleasePod(web.uid)
 		w.pass(2 * time.Minute)
 		a.tidy()
 		w.pass(coolDown)

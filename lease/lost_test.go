@@ -61,8 +61,8 @@ func TestDelAfterALostJournalGivesNothingBackBeforeThePodIsGone(t *testing.T) {
 				w.Error(err)
 			}
 		}
-		if released, err := a.ReleasePod(web.uid); err != nil || len(released) != 1 {
-			w.Errorf("the end of the pod gave %v back, %v", released, err)
+		if released := a.ReleasePod(web.uid); len(released) != 1 {
+			w.Errorf("the end of the pod gave %v back", released)
 		}
 	})
 }

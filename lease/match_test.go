@@ -51,9 +51,7 @@ func (n *node) addIn(p pod, ifname string, network lease.Pool) netip.Addr {
 // nextMember ends a StatefulSet's pod, and creates the next one on a node.
 func (n *node) nextMember(p pod, on *node) pod {
 	n.w.Helper()
-	if _, err := n.ReleasePod(p.uid); err != nil {
-		n.w.Fatal(err)
-	}
+	n.ReleasePod(p.uid)
 	return n.w.member(p.name, on)
 }
 

@@ -14,8 +14,14 @@ import (
 var ErrUnsurveyed = errors.New("it is not known yet which addresses of the pool are in use")
 
 // pickAddresses chooses one free address for each IP family, and reserves it. If no address is
-// free, the node leases more. If one family fails, no address stays reserved.
+// free, the node leases more. If one family fails, no address stays reserved. A node that cannot record an
+// assignment picks nothing, because its pods would keep addresses from those of other nodes.
 func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
+	if l.DiskError() != nil {
+		if err := l.CheckDisk(); err != nil {
+			return nil, err
+		}
+	}
 	defer func() {
 		if err != nil {
 			l.stock.unreserveAll(picked)

@@ -43,7 +43,8 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 		}
 	}
 	l.mu.Unlock()
-	return l.journal.flush()
+	l.journal.flushOrPostpone()
+	return nil
 }
 
 // setAsideIfUnfit drops the pool of an address that has an unknown sandbox and does not match the request. No DEL ends such

@@ -16,19 +16,20 @@ const unfinishedPinGracePeriod = time.Minute
 // Tidy reconciles the journal with the clock and with the changes of other nodes. It frees addresses that
 // have cooled down, and finishes ending leases. It drops entries that have lost their lease, and releases
 // retained addresses that have lost their pin. Tidy reads only the blocks of addresses that seem to be lost.
-// It returns the errors of the steps that it could not finish, and the next call retries them.
+// It returns the errors of the steps that it could not finish, and the next call retries them. It needs no disk.
 func (l *Lessee) Tidy(ctx context.Context) error {
 	if !l.isStarted() {
 		return ErrNotStarted
 	}
 	l.expireCoolDowns()
 	l.expireAddrsAwaitingAdd()
-	err := l.journal.flush()
+	l.journal.flushOrPostpone()
+	var err error
 	for _, addr := range l.addrsToReconcile() {
 		err = errors.Join(err, l.reconcileAddress(ctx, addr))
 	}
 	l.yieldAddrsPinnedToPods()
-	return errors.Join(err, l.syncExternalHostPins(ctx), l.journal.flush(), l.finishYields(ctx))
+	return errors.Join(err, l.syncExternalHostPins(ctx), l.finishYields(ctx))
 }
 
 func (l *Lessee) isStarted() bool {

@@ -201,12 +201,7 @@ func (n *node) add(p pod, pools ...lease.Pool) sandbox {
 
 // del is a DEL, which always succeeds.
 func (n *node) del(s sandbox) []lease.Entry {
-	n.w.Helper()
-	released, err := n.Release(lease.Sandbox{Owner: s.owner(), Container: s.id})
-	if err != nil {
-		n.w.Fatalf("DEL of %s on %s: %v", s.id, n.id.Name, err)
-	}
-	return released
+	return n.Release(lease.Sandbox{Owner: s.owner(), Container: s.id})
 }
 
 // tidy is a Tidy that must finish.

@@ -30,9 +30,6 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 		}
 	}
 	l.mu.Unlock()
-	if err := l.journal.flush(); err != nil {
-		return err
-	}
 	return l.finishYields(ctx)
 }
 
@@ -46,14 +43,20 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("an earlier yield is still under way: %w", ctx.Err())
 	}
-	// The journal is on disk before a lease ends: after a crash, only the journal shows
-	// that an update may be under way.
-	errs := []error{l.journal.flush()}
-	if errs[0] != nil {
-		return errs[0]
+	due := l.Where(func(e *Entry) bool { return e.State == Yielding })
+	var errs []error
+	if l.journal.flush() != nil {
+		due = slices.DeleteFunc(due, func(e Entry) bool {
+			may, err := l.mayYieldUnrecorded(ctx, e.Addr)
+			errs = append(errs, err)
+			return !may
+		})
 	}
-	for _, prefix := range blocksOf(l.Where(func(e *Entry) bool { return e.State == Yielding })) {
-		isYielding := func(e *Entry) bool { return e.State == Yielding && BlockOf(e.Addr) == prefix }
+	for _, prefix := range blocksOf(due) {
+		isYielding := func(e *Entry) bool {
+			_, isDue := slices.BinarySearchFunc(due, *e, compareByAddr)
+			return e.State == Yielding && BlockOf(e.Addr) == prefix && isDue
+		}
 		var give Set
 		err := l.blocks.update(ctx, prefix, func(b *Block) error {
 			give = entryAddrSet(l.Where(isYielding))
@@ -72,5 +75,25 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 		}
 		l.mu.Unlock()
 	}
-	return errors.Join(append(errs, l.journal.flush())...)
+	l.journal.flushOrPostpone()
+	return errors.Join(errs...)
+}
+
+// mayYieldUnrecorded reports whether a lease may end although the disk does not say so. After a crash, the next lessee
+// answers a pod from its earlier entry before it knows the node's leases. So each pod that the disk may name has to have
+// ended. That lessee gives the address to no other pod while the update is under way ([Lessee.Trust]).
+func (l *Lessee) mayYieldUnrecorded(ctx context.Context, addr netip.Addr) (bool, error) {
+	for _, u := range l.journal.earlierUses(addr) {
+		if !u.endsWithPod || l.lives != nil && l.lives(&Entry{Namespace: u.namespace, Pod: u.pod, Owner: Owner{PodUID: u.podUID}}) {
+			return false, nil
+		}
+		switch at, err := l.cluster.PodAt(ctx, u.namespace, u.pod); {
+		case errors.Is(err, ErrNotFound):
+		case err != nil:
+			return false, fmt.Errorf("look %s/%s up, which had %s: %w", u.namespace, u.pod, addr, err)
+		case at.UID == u.podUID && !at.Finished:
+			return false, nil
+		}
+	}
+	return true, nil
 }

@@ -120,29 +120,6 @@ func TestLostYieldOutlivesACrash(t *testing.T) {
 	})
 }
 
-// A disk that fails keeps the lease: a yield that only memory knows of would
-// be forgotten by a crash and land after the address was given out again.
-func TestNoYieldBeforeTheJournalHasIt(t *testing.T) {
-	history(t, func(w *world) {
-		a := w.node("a")
-		p := pool("p", 0, "10.0.0.1-10.0.0.1")
-		s := a.add(w.pod("web", a), p)
-		a.del(s)
-		w.pass(coolDown)
-		a.tidy()
-		a.diskFault = func(leasetest.DiskWrite) leasetest.DiskFault { return leasetest.Unsynced }
-		w.fault = always("PutBlock", leasetest.Late)
-		w.costs(func() {
-			if err := a.Yield(w.Context(), s.addrs); err == nil {
-				w.Fatal("yielded without a journal")
-			}
-			if err := a.Tidy(w.Context()); err == nil {
-				w.Fatal("tidied without a journal")
-			}
-		})
-	})
-}
-
 // Two calls that yield the same address do it once: by the time the slower
 // one comes to it, the address may have been claimed again and be in use.
 func TestYieldsOfTwoCallsDoNotTakeAReclaimedAddress(t *testing.T) {

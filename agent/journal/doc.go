@@ -12,4 +12,6 @@
 // verifies the checksum of the records, and copies the entries to a new file. It sets a damaged file aside by
 // renaming it. One kind of damage stays unnoticed: if the newer of the two root pages is damaged, bbolt uses
 // the older page, and the last write is lost.
+//
+// The journal also opens on a disk that is full or read-only, so that an agent can start there, and let pods end.
 package journal

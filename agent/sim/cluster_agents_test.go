@@ -41,6 +41,8 @@ type simNode struct {
 	// number is its number for pools with parts.
 	number int
 	disk   *leasetest.Disk
+	// isFull is set while the disk takes no writes.
+	isFull atomic.Bool
 	// diskOf is the UID of the node that the journal on the disk is of, empty
 	// for none.
 	diskOf string
@@ -138,6 +140,9 @@ func (h *sim) addNode(name string) *simNode {
 		p := n.running.Load()
 		if p.dead.Load() {
 			return leasetest.CrashUnsynced
+		}
+		if n.isFull.Load() {
+			return leasetest.Unsynced
 		}
 		return h.director.Wait(fmt.Sprintf("%s disk %d", p.name, w.N), simCall{who: p, stage: stageDisk}).disk
 	})
@@ -258,6 +263,7 @@ func (h *sim) surround(n *simNode, a *simAgent) node.Surroundings {
 		Pods: a.pods.informer(), Node: own.informer(), Pools: a.pools.informer(), ReservedIPs: a.reserved.informer(), Namespaces: spaces.informer(),
 		Coordinators:    newSimCache("spidercoordinators", func(*v2beta1.SpiderCoordinator) bool { return true }).informer(),
 		FindInSandboxes: func(_ context.Context, addrs []netip.Addr) ([]netip.Addr, error) { return h.findOn(n, addrs), nil },
+		Boot:            filepath.Base(n.netns),
 	}
 }
 

@@ -271,11 +271,19 @@ func (h *sim) del(a *simAgent, d simDel) {
 	var op *simOp
 	op = h.begin(a.process, "DEL "+q.ContainerID+" "+q.Interface, func(ctx context.Context) error {
 		return a.Del(ctx, q)
-	}, func(error) {
+	}, func(err error) {
+		h.checkReleaseSucceeds(err)
 		if op != nil && op.cost.Load() > 0 {
 			h.fail("a DEL made %d requests to the API server", op.cost.Load())
 		}
 	})
+}
+
+// checkReleaseSucceeds fails if an agent has answered a DEL or a GC with an error. No fault of its disk is a reason.
+func (h *sim) checkReleaseSucceeds(err error) {
+	if err != nil {
+		h.fail("a sandbox cannot end: %v", err)
+	}
 }
 
 // giveUp is a runtime that waits no longer for an ADD.
@@ -371,7 +379,7 @@ func (h *sim) validate(n *simNode) {
 	}
 	h.alone(n, "GC", func(ctx context.Context, a *simAgent) error {
 		return a.GC(ctx, q)
-	}, nil)
+	}, h.checkReleaseSucceeds)
 }
 
 func addressesIn(r *cni.AddResult) []netip.Addr {

@@ -47,6 +47,7 @@ func (h *sim) singleFaults() []simAction {
 	all := []simAction{
 		trouble(troubleRequests, 4), trouble(troubleDels, 1), trouble(troubleCaches, 1),
 		{name: string(troubleDisk), weight: 2, do: h.failDisk},
+		{name: "disk full", weight: 2, do: h.fillDiskAndDrain},
 		{name: "ADD given up", weight: 1, do: h.giveUp},
 		{name: "late ADD", weight: 1, do: h.lateAdd},
 		{name: "delete by force", weight: 2, do: h.deleteByForceAndAsk, prepare: h.runStatelessPod},

@@ -128,6 +128,9 @@ func (o *openDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return nil
 }
 
+// Probe is a method of [lease.Disk]. The fault function sees it as a write without changes.
+func (o *openDisk) Probe() error { return o.sync(DiskWrite{}) }
+
 func (o *openDisk) sync(write DiskWrite) error {
 	d := o.disk
 	d.mu.Lock()

@@ -23,7 +23,7 @@ type coolDownShortener struct {
 // newCoolDownShortener ends no cool-down early if the administrator has configured a longer one than the default.
 func newCoolDownShortener(p *agent.Pods, netns netnsDir, c *daemon.Config) coolDownShortener {
 	if c.CoolDown.Duration > daemon.DefaultConfig().CoolDown.Duration {
-		netns = ""
+		netns = netnsDir{}
 	}
 	return coolDownShortener{pods: p, netns: netns}
 }
@@ -48,6 +48,6 @@ func (r *coolDownShortener) entriesReusableNow(entries []lease.Entry, recent []l
 // sandbox gets the address again.
 func (r *coolDownShortener) mayEndCoolDownEarly(e *lease.Entry, recent []lease.Pool) bool {
 	scarce := func(p lease.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
-	return r.netns != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&
+	return r.netns.path != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&
 		!r.pods.IsLive(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 }

@@ -18,11 +18,11 @@ import (
 )
 
 func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
-	d := netnsDir(t.TempDir())
-	path := nameIn(t, string(d), "past")
+	d := netnsDir{path: t.TempDir()}
+	path := nameIn(t, d.path, "past")
 	past := d.netnsFileID(path)
 	removeName(t, path)
-	there := d.netnsFileID(nameIn(t, string(d), "there"))
+	there := d.netnsFileID(nameIn(t, d.path, "there"))
 	shown := cacheOf[*corev1.Pod](t)
 	deleting := metav1.Now()
 	shown.add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "lives", UID: "u"}})
@@ -69,7 +69,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "next-one")
 	l := s.begin(t, "next-one", leasetest.NewDisk(nil))
-	l.netns = netnsDir(t.TempDir())
+	l.netns = netnsDir{path: t.TempDir()}
 	l.leaks.netns = l.netns
 	l.leaseLoop.coolDownShortener.netns = l.netns
 	const only = "10.97.0.1-10.97.0.1"

@@ -20,17 +20,16 @@ import (
 const sandboxRetryCoolDown = 30 * time.Second
 
 // handleCNIDel answers a CNI DEL: it releases the addresses of a sandbox. It needs neither the Pod object nor
-// the API server.
+// the API server, nor a disk that takes writes.
 func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, error) {
 	s := sandboxOf(q.Attachment)
 	if a.pods.IsStarting(q.Pod) {
 		s.Rest = sandboxRetryCoolDown
 	}
 	defer a.assignments.ExplainReleases(assignment.ByDel, matchAttachment(q.Attachment))()
-	released, err := a.lessee.Release(s)
-	a.releases.report(metrics.ReleasedByDel, released)
+	a.releases.report(metrics.ReleasedByDel, a.lessee.Release(s))
 	a.warnIfMasterIsMissing(q)
-	return nil, err
+	return nil, nil
 }
 
 // matchAttachment returns a function that reports whether an attachment has the address of an entry.
@@ -61,9 +60,8 @@ func (a *Agent) handleCNIGC(_ context.Context, q *cni.GCRequest) (*struct{}, err
 	defer a.assignments.ExplainReleases(assignment.ByGC, func(e *lease.Entry) bool {
 		return e.Network == q.Network && !isValid(e.Container, e.Owner.Interface)
 	})()
-	released, err := a.lessee.ReleaseInvalid(q.Network, isValid)
-	a.releases.report(metrics.ReleasedByGC, released)
-	return nil, err
+	a.releases.report(metrics.ReleasedByGC, a.lessee.ReleaseInvalid(q.Network, isValid))
+	return nil, nil
 }
 
 // releaseReporter tells the rest of the agent about released addresses.

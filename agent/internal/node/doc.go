@@ -23,11 +23,12 @@
 // These files do the background work:
 //
 //   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
-//   - lostjournal.go finds the addresses in use when the agent starts without its journal.
+//   - lostjournal.go finds the addresses in use when the agent starts without its journal; disk.go notices a disk that
+//     takes no writes.
 //   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
 //   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
 //   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
-//   - leaks.go releases addresses whose DEL never came; netns.go finds out which sandboxes still exist.
+//   - leaks.go releases addresses whose DEL never came; netns.go and boot.go find out which sandboxes still exist.
 //   - ownnode.go checks the addresses and kernel settings of the node itself.
 //
 // Three components are packages beside this one: endpoints writes the SpiderEndpoints of the node's pods, history logs

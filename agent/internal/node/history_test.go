@@ -32,7 +32,7 @@ func TestEachPathOfAReleaseNamesItsReason(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "releases")
 	l := s.begin(t, "releases", leasetest.NewDisk(nil))
-	l.netns = netnsDir(t.TempDir())
+	l.netns = netnsDir{path: t.TempDir()}
 	l.leaks.netns = l.netns
 	for reason, release := range map[assignment.Reason]func(*corev1.Pod, netip.Addr) error{
 		assignment.ByDel: func(pod *corev1.Pod, _ netip.Addr) error {

@@ -194,6 +194,8 @@ func (l *leakCollector) check(ctx context.Context) error {
 			seen := l.netns.groupSandboxesByExistence(ofPod[uid])
 			looking = looking || len(seen.present)+len(seen.gone) > 0
 			errs = append(errs, l.releasePodAddressesIfLeaked(ctx, pod, ofPod[uid], seen))
+		} else if slices.ContainsFunc(ofPod[uid], func(e lease.Entry) bool { return len(e.Others) > 0 }) {
+			l.forgetReplacedSandboxes(uid, ofPod[uid])
 		}
 	}
 	l.pollingSandboxes.Store(looking)
@@ -204,6 +206,27 @@ func (l *leakCollector) check(ctx context.Context) error {
 	return errors.Join(append(errs, l.lessee.Search(ctx, l.findInSandboxes))...)
 }
 
+// forgetReplacedSandboxes makes up for the DELs of a running pod's earlier sandboxes, which a boot often loses. The
+// DEL of its present sandbox then releases the addresses.
+func (l *leakCollector) forgetReplacedSandboxes(uid string, entries []lease.Entry) {
+	if seen := l.netns.groupSandboxesByExistence(entries); len(seen.present) > 0 && len(seen.gone) > 0 {
+		defer l.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
+		l.reportReleased(l.lessee.ReleaseGone(uid, seen.gone))
+	}
+}
+
+// releaseGoneSandboxes makes up for the DELs of all stateless pods' sandboxes that are gone. The replay of the journal
+// needs that: a disk that failed may still show an address that the node has yielded since.
+func (l *leakCollector) releaseGoneSandboxes() {
+	for _, e := range l.lessee.Where(func(e *lease.Entry) bool { return e.InUse() && !e.Sticky }) {
+		if seen := l.netns.groupSandboxesByExistence([]lease.Entry{e}); seen.allGone() {
+			done := l.explainReleasesOfPod(assignment.ByLeakCheck, e.Owner.PodUID)
+			l.reportReleased(l.lessee.ReleaseGone(e.Owner.PodUID, seen.gone))
+			done()
+		}
+	}
+}
+
 // releasePodAddressesIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not
 // in the informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are
 // released at once. If the agent cannot see the namespaces, the addresses are released after a timeout.
@@ -211,9 +234,7 @@ func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *co
 	uid := entries[0].Owner.PodUID
 	defer l.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
 	if len(sandboxes.present) == 0 {
-		if err := l.releaseDRANETAddressesIfFinished(pod, entries); err != nil {
-			return err
-		}
+		l.releaseDRANETAddressesIfFinished(pod, entries)
 	}
 	if sandboxes.allGone() {
 		return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
@@ -238,10 +259,10 @@ func (l *leakCollector) releaseAddressesOfGoneSandboxes(ctx context.Context, uid
 	if err != nil {
 		return err
 	}
-	if l.pods.IsLocalWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
-		return nil
+	if !l.pods.IsLocalWithUID(pod, uid) || cluster.AllContainersFinished(pod) {
+		l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
 	}
-	return l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
+	return nil
 }
 
 // releaseAddressesThatNoSandboxHas releases the addresses that a finished pod has by a rebuilt journal, unless the container
@@ -285,7 +306,8 @@ func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid st
 			return err
 		}
 	}
-	return l.releasePodUnlessSandboxesAreLeft(e, left)
+	l.releasePodUnlessSandboxesAreLeft(e, left)
+	return nil
 }
 
 // releaseAddressesOfFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is
@@ -298,21 +320,22 @@ func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid s
 	if err != nil || pod == nil || identity.RuntimePodUID(pod) != uid || !cluster.AllContainersFinished(pod) {
 		return err // The next check handles a pod that has been deleted meanwhile.
 	}
-	return l.releasePodUnlessSandboxesAreLeft(e, left)
+	l.releasePodUnlessSandboxesAreLeft(e, left)
+	return nil
 }
 
 // releasePodUnlessSandboxesAreLeft releases the addresses of an entry's pod. But if left lists sandboxes that the runtime
 // should have stopped, it reports them instead, and again after [leftoverSandboxWarningPeriod].
-func (l *leakCollector) releasePodUnlessSandboxesAreLeft(e lease.Entry, left []string) error {
+func (l *leakCollector) releasePodUnlessSandboxesAreLeft(e lease.Entry, left []string) {
 	if len(left) == 0 {
-		return l.reportReleased(l.lessee.ReleasePod(e.Owner.PodUID))
+		l.reportReleased(l.lessee.ReleasePod(e.Owner.PodUID))
+		return
 	}
 	l.startReleaseTimer(e.Owner.PodUID, addressReleaseTimer{wait: leftoverSandboxWarningPeriod, containersEnded: true})
 	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(left, " ")
 	l.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
 	l.Events.Eventf(kube.NodeReference(l.node.Name, l.node.UID), corev1.EventTypeWarning, "SandboxLeft",
 		"%s stays in use: pod %s is gone or has finished, but its sandbox still has a network namespace. End it with: crictl stopp %s", e.Addr, pod, ids)
-	return nil
 }
 
 // isKubeletResponsive reports whether the Node is ready and the kubelet has renewed its Lease lately, using
@@ -338,11 +361,9 @@ func (l *leakCollector) isKubeletResponsive(ctx context.Context) (bool, error) {
 	return beat.Spec.RenewTime == nil || l.Now().Sub(beat.Spec.RenewTime.Time) < maxKubeletLeaseAge, nil
 }
 
-// reportReleased reports addresses that were released without a CNI DEL. It returns err
-// unchanged, so that a caller can pass it both results of a release.
-func (l *leakCollector) reportReleased(released []lease.Entry, err error) error {
+// reportReleased reports addresses that were released without a CNI DEL.
+func (l *leakCollector) reportReleased(released []lease.Entry) {
 	l.releases.report(metrics.ReleasedWithoutDel, released)
-	return err
 }
 
 // releaseDRANETAddressesIfFinished releases the addresses of a pod's DRANET NICs once the kubelet has
@@ -350,7 +371,7 @@ func (l *leakCollector) reportReleased(released []lease.Entry, err error) error 
 // release is safe, because the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil
 // if the pod is gone. After a forced deletion, the NICs' addresses are released as late as the pod's other
 // addresses.
-func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) error {
+func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) {
 	uid := entries[0].Owner.PodUID
 	l.mu.Lock()
 	finished := l.timers[uid].containersEnded
@@ -359,7 +380,7 @@ func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entrie
 		finished = cluster.AllContainersFinished(pod)
 	}
 	if !finished {
-		return nil
+		return
 	}
 	var sandboxes []string
 	for _, e := range entries {
@@ -367,10 +388,9 @@ func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entrie
 			sandboxes = append(sandboxes, e.Sandboxes()...)
 		}
 	}
-	if len(sandboxes) == 0 {
-		return nil
+	if len(sandboxes) > 0 {
+		l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
 	}
-	return l.reportReleased(l.lessee.ReleaseGone(uid, sandboxes))
 }
 
 // explainReleasesOfPod sets the reason that is logged for the addresses of a pod, until done is called.

@@ -22,7 +22,7 @@ func (l *life) giveSeen(t *testing.T, pod *corev1.Pod, ranges string) (addr neti
 	t.Helper()
 	addr = l.give(t, pod, ranges)
 	at := l.sandbox(pod)
-	netns = nameIn(t, string(l.netns), at.ContainerID)
+	netns = nameIn(t, l.netns.path, at.ContainerID)
 	if _, err := l.handleCNIAdd(t.Context(), &cni.AddRequest{Attachment: at, Network: "net", Netns: netns}); err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "seen")
 	l := s.begin(t, "seen", leasetest.NewDisk(nil))
-	l.netns = netnsDir(t.TempDir())
+	l.netns = netnsDir{path: t.TempDir()}
 	l.leaks.netns = l.netns
 	for name, test := range map[string]struct {
 		end  func(pod *corev1.Pod)
@@ -63,7 +63,7 @@ func TestPodKeepsItsAddressWhileItLives(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "lives")
 	l := s.begin(t, "lives", leasetest.NewDisk(nil))
-	l.netns = netnsDir(t.TempDir())
+	l.netns = netnsDir{path: t.TempDir()}
 	l.leaks.netns = l.netns
 	pod := l.bear(t, "lives", false)
 	addr, netns := l.giveSeen(t, pod, "10.95.0.1-10.95.0.9")
@@ -81,7 +81,7 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "outlived")
 	l := s.begin(t, "outlived", leasetest.NewDisk(nil))
-	l.netns = netnsDir(t.TempDir())
+	l.netns = netnsDir{path: t.TempDir()}
 	l.leaks.netns = l.netns
 	pod := l.bear(t, "outlived", false)
 	addr, netns := l.giveSeen(t, pod, "10.96.0.1-10.96.0.9")

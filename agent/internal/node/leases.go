@@ -93,6 +93,9 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 	recent := l.demand.recentlyUsedPools()
 	l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lease.Entry).AwaitsSandbox), recent))
 	err := l.lessee.Tidy(ctx)
+	if l.lessee.DiskError() != nil {
+		recent = nil // The node can assign nothing, so it leaves all free addresses to other nodes.
+	}
 	// The node leases new addresses before it ends surplus leases, because pods may soon wait for them.
 	for _, p := range recent {
 		err = errors.Join(err, l.leaseSpareAddresses(ctx, p))

@@ -21,23 +21,34 @@ import (
 // A missing file proves nothing if the agent sees a different directory than the runtime: a manifest may lack
 // the volume or name another path. So at the ADD the agent records the device and inode of the directory in
 // which it found the file ([netnsDir.netnsFileID]), and the file counts as gone only in that same directory. After
-// a reboot, the directory is a different one.
-type netnsDir string
+// a boot, the directory is a different one. But no sandbox survives a boot, so the agent records the boot too.
+type netnsDir struct {
+	path string
+	// boot is the value of [readBootID].
+	boot string
+}
+
+// bootSeparator stands between boot and name in a file's ID. Whoever reads the two as a path gets the name alone, so
+// after a rollback a running sandbox is still found.
+const bootSeparator = "/../"
 
 // netnsFileID returns an ID for the file of a sandbox's network namespace, to be stored in [lease.Entry.Netns].
-// The ID is DEVICE:INODE/NAME: the directory's device and inode, and the file's name. It is "" if path is not
-// a file in this directory.
+// The ID is DEVICE:INODE/BOOT/../NAME: the directory's device and inode, the boot if it is known, and the file's name.
+// It is "" if path is not a file in this directory.
 func (d netnsDir) netnsFileID(path string) string {
-	if path == "" || normalizeRunPath(filepath.Dir(path)) != normalizeRunPath(string(d)) {
+	if path == "" || normalizeRunPath(filepath.Dir(path)) != normalizeRunPath(d.path) {
 		return ""
 	}
 	name := filepath.Base(path)
-	if _, err := os.Lstat(filepath.Join(string(d), name)); err != nil {
+	if _, err := os.Lstat(filepath.Join(d.path, name)); err != nil {
 		return ""
 	}
 	id := d.deviceAndInode()
 	if id == "" {
 		return ""
+	}
+	if d.boot != "" {
+		name = d.boot + bootSeparator + name
 	}
 	return id + "/" + name
 }
@@ -49,7 +60,7 @@ func normalizeRunPath(path string) string {
 
 // deviceAndInode returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if it does not exist.
 func (d netnsDir) deviceAndInode() string {
-	info, err := os.Stat(string(d))
+	info, err := os.Stat(d.path)
 	if err != nil {
 		return ""
 	}
@@ -74,8 +85,12 @@ func (d netnsDir) existenceOfSandbox(fileID string) sandboxExistence {
 	if !ok {
 		return sandboxExistenceUnknown
 	}
-	_, err := os.Lstat(filepath.Join(string(d), name))
+	boot, _, hasBoot := strings.Cut(name, bootSeparator)
+	hasBooted := hasBoot && d.boot != "" && boot != d.boot
+	_, err := os.Lstat(filepath.Join(d.path, name))
 	switch {
+	case hasBooted && errors.Is(err, fs.ErrNotExist):
+		return sandboxGone
 	case d.deviceAndInode() != id:
 		return sandboxExistenceUnknown
 	case err == nil:

@@ -30,8 +30,8 @@ func removeName(t *testing.T, path string) {
 }
 
 func TestSandboxIsGoneOnlyInTheDirectoryInWhichItWasSeen(t *testing.T) {
-	d := netnsDir(t.TempDir())
-	path := nameIn(t, string(d), "cni-1")
+	d := netnsDir{path: t.TempDir()}
+	path := nameIn(t, d.path, "cni-1")
 	found := d.netnsFileID(path)
 	if got := d.existenceOfSandbox(found); got != sandboxPresent {
 		t.Fatalf("a name that is there: %v, found as %q", got, found)
@@ -43,9 +43,9 @@ func TestSandboxIsGoneOnlyInTheDirectoryInWhichItWasSeen(t *testing.T) {
 		want  sandboxExistence
 	}{
 		"the directory in which it was found":    {d, found, sandboxGone},
-		"another directory, also an empty one":   {netnsDir(t.TempDir()), found, sandboxExistenceUnknown},
-		"a directory that is not there":          {netnsDir(filepath.Join(string(d), "missing")), found, sandboxExistenceUnknown},
-		"no directory":                           {"", found, sandboxExistenceUnknown},
+		"another directory, also an empty one":   {netnsDir{path: t.TempDir()}, found, sandboxExistenceUnknown},
+		"a directory that is not there":          {netnsDir{path: filepath.Join(d.path, "missing")}, found, sandboxExistenceUnknown},
+		"no directory":                           {netnsDir{}, found, sandboxExistenceUnknown},
 		"the directory, if it was not found":     {d, "", sandboxExistenceUnknown},
 		"the directory, if it cannot be read so": {d, "cni-1", sandboxExistenceUnknown},
 	} {
@@ -55,23 +55,51 @@ func TestSandboxIsGoneOnlyInTheDirectoryInWhichItWasSeen(t *testing.T) {
 	}
 }
 
+func TestNoSandboxSurvivesABoot(t *testing.T) {
+	before := netnsDir{path: t.TempDir(), boot: readBootID()}
+	if before.boot == "" || before.boot != readBootID() {
+		t.Fatalf("the boot is %q, and then %q", before.boot, readBootID())
+	}
+	found := before.netnsFileID(nameIn(t, before.path, "cni-1"))
+	withoutBoot := netnsDir{path: before.path}.netnsFileID(filepath.Join(before.path, "cni-1"))
+	for claim, test := range map[string]struct {
+		dir   netnsDir
+		found string
+		want  sandboxExistence
+	}{
+		"the same boot":                      {before, found, sandboxPresent},
+		"another directory in the same boot": {netnsDir{t.TempDir(), before.boot}, found, sandboxExistenceUnknown},
+		"the next boot":                      {netnsDir{t.TempDir(), "next"}, found, sandboxGone},
+		"a name that is there goes first":    {netnsDir{before.path, "next"}, found, sandboxPresent},
+		"an agent that knows no boot":        {netnsDir{path: t.TempDir()}, found, sandboxExistenceUnknown},
+		"an ID without a boot":               {netnsDir{t.TempDir(), "next"}, withoutBoot, sandboxExistenceUnknown},
+	} {
+		if got := test.dir.existenceOfSandbox(test.found); got != test.want {
+			t.Errorf("%s: %v, want %v", claim, got, test.want)
+		}
+	}
+	if filepath.Clean(found) != withoutBoot {
+		t.Errorf("after a rollback, %q does not lead to the file of %q", found, withoutBoot)
+	}
+}
+
 func TestSandboxElsewhereIsNotFound(t *testing.T) {
-	d := netnsDir(t.TempDir())
-	nameIn(t, string(d), "net")
-	for _, path := range []string{"", "/proc/42/ns/net", filepath.Join(string(d), "missing"), filepath.Join(t.TempDir(), "net"), string(d)} {
+	d := netnsDir{path: t.TempDir()}
+	nameIn(t, d.path, "net")
+	for _, path := range []string{"", "/proc/42/ns/net", filepath.Join(d.path, "missing"), filepath.Join(t.TempDir(), "net"), d.path} {
 		if found := d.netnsFileID(path); found != "" {
 			t.Errorf("%q is found as %q", path, found)
 		}
 	}
-	if found := netnsDir("").netnsFileID("net"); found != "" {
+	if found := (netnsDir{}).netnsFileID("net"); found != "" {
 		t.Errorf("without a directory a sandbox is found as %q", found)
 	}
 }
 
 func TestPodIsWithoutSandboxOnlyIfEachIsSeenToBeGone(t *testing.T) {
-	d := netnsDir(t.TempDir())
-	there, past := d.netnsFileID(nameIn(t, string(d), "there")), ""
-	path := nameIn(t, string(d), "past")
+	d := netnsDir{path: t.TempDir()}
+	there, past := d.netnsFileID(nameIn(t, d.path, "there")), ""
+	path := nameIn(t, d.path, "past")
 	past = d.netnsFileID(path)
 	removeName(t, path)
 	entry := func(netns map[string]string, container string, others ...string) lease.Entry {
@@ -99,10 +127,10 @@ func TestPodIsWithoutSandboxOnlyIfEachIsSeenToBeGone(t *testing.T) {
 func TestSandboxThatIsThereKeepsItsAddressWhateverAGCSays(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgentAt(t, "collected", newTestTime())
-	a.netns = netnsDir(t.TempDir())
+	a.netns = netnsDir{path: t.TempDir()}
 	s.pool(t, a, "collected", v2beta1.IPPoolSpec{Subnet: "10.47.0.0/16", IPs: v2beta1.Ranges{"10.47.1.0-10.47.1.9"}})
 	pod := s.podWith(t, "collected", "collected", map[string]string{selection.PoolAnnotation: `{"ipv4":["collected"]}`})
-	path := nameIn(t, string(a.netns), "cni-1")
+	path := nameIn(t, a.netns.path, "cni-1")
 	at := cni.Attachment{ContainerID: "c1", Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
 	q := &cni.AddRequest{Attachment: at, Network: "lan", Netns: path}
 	if _, err := a.handleCNIAdd(t.Context(), q); err != nil {

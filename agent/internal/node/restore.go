@@ -40,6 +40,7 @@ type journalReplay struct {
 	lessee    *lease.Lessee
 	blocks    *leaseWatcher
 	endpoints *endpoints.Writer
+	leaks     *leakCollector
 	running   atomic.Bool
 }
 
@@ -61,6 +62,7 @@ func (r *journalReplay) run(ctx context.Context, journalLost bool) {
 	r.Log.Warn("etcd was restored, and the API server was set back to an earlier state: writing the journal's leases again before new assignments", "duration", hold)
 	r.running.Store(true)
 	defer r.running.Store(false)
+	r.leaks.releaseGoneSandboxes()
 	holdEnd, endpointsEnd := r.Now().Add(hold), r.Now().Add(restore.JournalReplayWait)
 	var left []netip.Prefix
 	leased, replayed := journalLost, journalLost

@@ -107,7 +107,7 @@ func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 			_, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: "net"})
 			return err
 		},
-		"a pod that is gone": func(a *Agent) error { return a.leaks.reportReleased(a.lessee.ReleasePod("u")) },
+		"a pod that is gone": func(a *Agent) error { a.leaks.reportReleased(a.lessee.ReleasePod("u")); return nil },
 	} {
 		var log bytes.Buffer
 		a := offline(t, slog.New(slog.NewJSONHandler(&log, nil)), lease.Entry{

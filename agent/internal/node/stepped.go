@@ -40,6 +40,8 @@ type Surroundings struct {
 	Coordinators watch.Informer[*v2beta1.SpiderCoordinator]
 
 	FindInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
+	// Boot differs for each boot of the node.
+	Boot string
 }
 
 // Step returns a new agent as a stepped one.
@@ -47,6 +49,7 @@ func Step(a *Agent, s Surroundings) *Stepped {
 	a.pods.Informer, a.ownNode.Informer, a.namespaces = s.Pods, s.Node, s.Namespaces
 	a.pools.informer, a.pools.reservedIPs, a.coordinators = s.Pools, s.ReservedIPs, s.Coordinators
 	a.findInSandboxes, a.nodeAddresses = s.FindInSandboxes, func() []netip.Prefix { return nil }
+	a.netns.boot = s.Boot
 	return &Stepped{Agent: a}
 }
 
@@ -85,6 +88,7 @@ func (s *Stepped) Beat(ctx context.Context) error {
 
 func (s *Stepped) ReconcileLeases(ctx context.Context) error { return s.leaseLoop.reconcile(ctx) }
 func (s *Stepped) FindLeaks(ctx context.Context) error       { return s.leaks.check(ctx) }
+func (s *Stepped) CheckDisk(ctx context.Context) error       { return s.disk.check(ctx) }
 func (s *Stepped) ResyncBlocks(ctx context.Context) error    { return s.resyncBlocks(ctx) }
 func (s *Stepped) LabelBlocks(ctx context.Context) error     { return s.network.UpdateBlockLabels(ctx) }
 

@@ -83,10 +83,10 @@ func TestPodThatGetsASandboxWithoutMultusAfterABootIsReported(t *testing.T) {
 		"multus-same-address":      {states: []state{down, old}, hasDEL: true, hasADD: true},
 	} {
 		pod := s.podWith(t, "booted", name, map[string]string{nadv1.NetworkAttachmentAnnot: "lan"})
-		boot := func() { a.netns = netnsDir(t.TempDir()) }
+		boot := func() { a.netns = netnsDir{path: t.TempDir()} }
 		add := func(container string) string {
 			at := cni.Attachment{ContainerID: container, Interface: "net1", Pod: cni.Pod{Namespace: pod.Namespace, Name: name, UID: string(pod.UID)}}
-			result, err := a.handleCNIAdd(t.Context(), &cni.AddRequest{Attachment: at, Network: "lan", Netns: nameIn(t, string(a.netns), container)})
+			result, err := a.handleCNIAdd(t.Context(), &cni.AddRequest{Attachment: at, Network: "lan", Netns: nameIn(t, a.netns.path, container)})
 			if err != nil {
 				t.Fatal(err)
 			}
