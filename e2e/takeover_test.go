@@ -43,11 +43,14 @@ func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	s.holdfast("takeover")
 	s.must(s.cluster.Install(s.ctx))
 
-	// The records agree at once, although no journal has these pods.
-	_, err := s.plugin("check")
-	s.must(err)
-	if shown, _ := s.plugin("show", database[0].Status.PodIP, "--history=false"); !strings.Contains(shown, database[0].Spec.NodeName) {
-		t.Errorf("show does not name the node %s", database[0].Spec.NodeName)
+	// No journal has these pods. The records agree all the same, before the controller's survey and after it.
+	for range 2 {
+		_, err := s.plugin("check")
+		s.must(err)
+		if shown, _ := s.plugin("show", database[0].Status.PodIP, "--history=false"); !strings.Contains(shown, database[0].Spec.NodeName) {
+			t.Errorf("show does not name the node %s", database[0].Spec.NodeName)
+		}
+		s.must(s.kubectl("", "wait", "--for=condition=Surveyed", "spiderippools", "--all", "--timeout=3m"))
 	}
 
 	// Running pods notice nothing, and new ones get other addresses.

@@ -49,7 +49,10 @@ func good() *stored {
 		},
 		Pools: []*v2beta1.SpiderIPPool{{
 			ObjectMeta: metav1.ObjectMeta{Name: "pool"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.10"}},
-			Status: v2beta1.IPPoolStatus{AllocatedIPCount: new(int64(3)), TotalIPCount: new(int64(10))},
+			Status: v2beta1.IPPoolStatus{
+				AllocatedIPCount: new(int64(3)), TotalIPCount: new(int64(10)),
+				Conditions: []metav1.Condition{{Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue}},
+			},
 		}},
 		Allocated: map[netip.Addr]v2beta1.Allocation{
 			netip.MustParseAddr("10.6.0.1"): {Pod: "ns/web-0", PodUID: "pod-0"},
@@ -152,6 +155,7 @@ func TestKeptAddressFromBeforeATakeoverIsNoViolation(t *testing.T) {
 		s.Nodes[0].Namespaces[0].Pod = "launcher"
 		s.Endpoints[0].Status.OwnerControllerType, s.Blocks[0].Spec.Pins[0].Kind = identity.KindMachine, identity.KindMachine
 	}
+	unpinned := func(s *stored) { s.Blocks[0].Spec.Pins = s.Blocks[0].Spec.Pins[1:] }
 	leasedElsewhere := func(s *stored) { s.Blocks[0].Spec.Leases[0].Addresses = []string{"10.6.0.1-10.6.0.4"} }
 	for name, c := range map[string]struct {
 		change   func(*stored)
@@ -163,7 +167,8 @@ func TestKeptAddressFromBeforeATakeoverIsNoViolation(t *testing.T) {
 		"a lease of another node":    {leasedElsewhere, true},
 		"the pin of another name":    {func(s *stored) { s.Blocks[0].Spec.Pins[0].Pod = "ns/web-1" }, true},
 		"the pin of a machine":       {func(s *stored) { s.Blocks[0].Spec.Pins[0].Kind = identity.KindMachine }, true},
-		"an address without any pin": {func(s *stored) { s.Blocks[0].Spec.Pins = s.Blocks[0].Spec.Pins[1:] }, true},
+		"an address without any pin": {unpinned, true},
+		"a pool before its survey":   {func(s *stored) { unpinned(s); s.Pools[0].Status.Conditions = nil }, false},
 	} {
 		for _, fromStatus := range []bool{false, true} {
 			s := good()

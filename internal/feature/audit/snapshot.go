@@ -8,7 +8,9 @@ package audit
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
@@ -85,7 +87,7 @@ type InterfaceAddress struct {
 
 // SetHostsFromPodStatus gives each node a network namespace for each of its pods that may have a sandbox.
 func (s *Snapshot) SetHostsFromPodStatus() {
-	byNode := map[string][]NetworkNamespace{}
+	byNode, unsurveyed := map[string][]NetworkNamespace{}, map[string]bool{}
 	for _, pod := range view.InOrder(s.Pods) {
 		if pod.Spec.HostNetwork || cluster.AllContainersFinished(pod.Pod) {
 			continue
@@ -96,7 +98,15 @@ func (s *Snapshot) SetHostsFromPodStatus() {
 				ns.Addresses = append(ns.Addresses, InterfaceAddress{a.Interface, netip.PrefixFrom(a.Addr, a.Addr.BitLen())})
 			}
 		}
+		for _, a := range ns.Addresses {
+			if pool := s.poolAwaitingSurvey(a.Prefix.Addr()); pool != "" {
+				unsurveyed[pool] = true
+			}
+		}
 		byNode[pod.Spec.NodeName] = append(byNode[pod.Spec.NodeName], ns)
+	}
+	for _, pool := range slices.Sorted(maps.Keys(unsurveyed)) {
+		s.Notes = append(s.Notes, "pool "+pool+" is not surveyed yet, so its addresses from before Holdfast are only checked for conflicts")
 	}
 	s.Hosts, s.conflicts = nil, s.FindConflicts()
 	for _, c := range s.conflicts {
@@ -107,6 +117,22 @@ func (s *Snapshot) SetHostsFromPodStatus() {
 	for _, n := range s.Nodes {
 		s.Hosts = append(s.Hosts, Host{Name: n.Name, UID: string(n.UID), Object: n, Namespaces: append([]NetworkNamespace{}, byNode[n.Name]...)})
 	}
+}
+
+// poolAwaitingSurvey returns the name of the pool whose survey has yet to record an address that is in use, or "". No pod
+// gets an address of that pool before.
+func (s *Snapshot) poolAwaitingSurvey(addr netip.Addr) string {
+	block := s.BlockOf(addr)
+	_, isLeased := block.LesseeOf(addr)
+	if _, isPinned := block.PinAt(addr); isLeased || isPinned {
+		return ""
+	}
+	for _, pool := range s.Pools {
+		if pool.Addresses.Contains(addr) && !survey.HasCurrentCondition(pool.Stored) {
+			return pool.Name
+		}
+	}
+	return ""
 }
 
 // ParseAgentSettings sets Sticky and OnlySticky from the agents' conf.yml.

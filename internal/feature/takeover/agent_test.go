@@ -113,6 +113,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 		before[p.Name] = users(t, p)
 		maps.Copy(wanted, before[p.Name])
 	}
+	equal(t, "", s.violations(t))
 	var logged logs
 	ctx, resign := context.WithCancel(t.Context())
 	done := make(chan error, 1)

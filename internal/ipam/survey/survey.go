@@ -68,12 +68,17 @@ func NewOnNode(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor 
 // IsSurveyed reports whether the current generation of the pool has been surveyed, according to this
 // Surveyor's results or the pool's Surveyed condition.
 func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
-	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed)
-	if c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration >= pool.Generation {
+	if HasCurrentCondition(pool) {
 		return true
 	}
 	_, ok := s.resultOf(pool)
 	return ok
+}
+
+// HasCurrentCondition reports whether a pool's status says that its current generation has been surveyed.
+func HasCurrentCondition(pool *v2beta1.SpiderIPPool) bool {
+	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed)
+	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration >= pool.Generation
 }
 
 // FetchNeedsNoFirstSurvey reports whether no survey will pin the named pool's addresses any more. That is so
