@@ -350,9 +350,7 @@ func (l *leakCollector) isKubeletResponsive(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	beat, err := l.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, l.node.Name, metav1.GetOptions{})
-	// The kubelet counts as responsive if its Lease is missing or unreadable. The Helm chart of an earlier
-	// Holdfast version does not grant permission to read the Lease.
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+	if apierrors.IsNotFound(err) { // The Node's condition is then all that is known.
 		return true, nil
 	}
 	if err != nil {
