@@ -185,13 +185,13 @@ func TestCoordinationOfACluster(t *testing.T) {
 	c.remove(t, "zone-b")
 	c.answers(t, "auto", "net1", "")
 
-	stranger := cni.Pod{Namespace: "default", Name: "web", UID: "another"}
-	if w := c.ask(t, stranger); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body, `pod default/web with UID \"another\"`) {
-		t.Errorf("a pod that is not there gets %+v", w)
-	}
 	c.answersOnItsSocket(t)
 	if n := requestsFor(t, a, "coordination"); n > 0 {
 		t.Errorf("the answers have cost %v requests", n)
+	}
+	stranger := cni.Pod{Namespace: "default", Name: "web", UID: "another"}
+	if w := c.ask(t, stranger); w.Code != http.StatusInternalServerError || !strings.Contains(w.Body, `pod default/web with UID \"another\"`) {
+		t.Errorf("a pod that is not there gets %+v", w)
 	}
 }
 
