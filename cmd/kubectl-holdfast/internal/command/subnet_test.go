@@ -293,7 +293,11 @@ func askWithLess(c *subnetCluster) {
 	}{{"/spidersubnets$", http.StatusNotFound}, {"/spidersubnets$", http.StatusForbidden}, {workloadLists, http.StatusForbidden}} {
 		c.intercept(test.path, test.status)
 		c.says("why -o wide web-7d9-a", 0, "eth0 1 "+c.webPool+" 3 can be used")
-		c.says("export -n subnets", 0, "name: subnets-by-hand")
+		if test.path != workloadLists && test.status == http.StatusForbidden { // The export would be incomplete.
+			c.says("export -n subnets", 1, "you may not read spidersubnets")
+		} else {
+			c.says("export -n subnets", 0, "name: subnets-by-hand")
+		}
 		c.judges([]string{workloadDocument("Deployment", "plain", 1, namesPool("subnets-by-hand"))}, 0, "can be used")
 		if got := c.findings(); got != "" {
 			c.Errorf("with status %d for %s, check says %s", test.status, test.path, got)
@@ -310,6 +314,6 @@ func askWithLess(c *subnetCluster) {
 	c.Cleanup(func() { c.must(settings.Delete(context.Background(), "subnets", metav1.DeleteOptions{})) })
 	c.says("why -o wide web-7d9-a", 1, "Auto-Pool feature is disabled")
 	if got := c.findings(); got != "" {
-		c.Errorf("the settings of an earlier release give findings about subnets:\n%s", got)
+		c.Errorf("settings without subnets give findings about subnets:\n%s", got)
 	}
 }
