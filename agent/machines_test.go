@@ -346,7 +346,7 @@ func (g *guest) probesNewAddresses() {
 	g.start(nil, lan)
 	target := g.start(asTarget(), lan, fresh)
 	again, err := g.add(target, fresh) // The runtime repeats an ADD whose probe has found a conflict.
-	if g.must(err); target.answers["lan"].ConflictDetection || !target.answers["fresh"].ConflictDetection || !again.Addresses[0].ConflictDetection {
+	if g.must(err); target.answers["lan"].Probe != "" || target.answers["fresh"].Probe == "" || again.Addresses[0].Probe == "" {
 		g.Errorf("the answers are %+v, and then %+v", target.answers, again.Addresses)
 	}
 }
@@ -364,7 +364,7 @@ func (g *guest) isReceived() {
 	g.refuses(unnamed, lan, "name the guest's address")
 	g.stop(unnamed)
 	receiver[selection.AddressesAnnotation] = fmt.Sprintf(`{"lan":[%q]}`, g.addr(1, 7))
-	if got := g.start(receiver, lan).answers["lan"]; got.Prefix.Addr() != g.addr(1, 7) || got.ConflictDetection {
+	if got := g.start(receiver, lan).answers["lan"]; got.Prefix.Addr() != g.addr(1, 7) || got.Probe != "" {
 		g.Errorf("the receiver gets %+v", got)
 	}
 	g.name = "renamed"

@@ -107,7 +107,7 @@ func (h *holdfast) plugin(node int, name string) (call, error) {
 	network, err := json.Marshal(map[string]any{
 		"cniVersion": "1.0.0", "name": name, "type": "macvlan", "master": "lo",
 		// These are the keys that the controller renders. The pod's annotation names the pool.
-		"ipam": map[string]any{"type": "spiderpool", "announce": false, "ipam_unix_socket_path": h.agents[node].socket},
+		"ipam": map[string]any{"type": "spiderpool", "announce": false, "coordinator_is_next": true, "ipam_unix_socket_path": h.agents[node].socket},
 	})
 	return call{program: h.plug, network: network}, err
 }

@@ -66,6 +66,8 @@ type ipamConfig struct {
 	MatchMasterSubnet bool     `json:"match_master_subnet"`
 	// CleanGateway is nil if the key is missing. The keys of a former IPAM then decide (former.go).
 	CleanGateway *bool `json:"clean_gateway"`
+	// CoordinatorIsNext is set if the coordinator directly follows the main plugin, and so can end the probe.
+	CoordinatorIsNext bool `json:"coordinator_is_next"`
 	// Socket is DefaultSocket if the key is missing.
 	Socket string `json:"ipam_unix_socket_path"`
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/containernetworking/cni/pkg/types"
 
@@ -13,22 +14,26 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 )
 
-// maxIPConflictRetries limits how often an ADD requests new addresses after finding that another host uses one.
-// The limit is low because each conflict quarantines an address. With three retries, the ADD fails after 4 s
-// at most.
-const maxIPConflictRetries = 3
+const (
+	// maxConflictsPerAdd limits how many addresses an ADD tries. The runtime's next attempt goes on from there.
+	maxConflictsPerAdd = 16
+	// predecessorPatience is how long an ADD waits for another holder of an address that the pod needs. That is usually
+	// the pod's predecessor, whose node is just taking the address from it.
+	predecessorPatience = 2 * time.Second
+)
 
 const ipConflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
 
-// addWithoutConflict requests addresses from the agent until it gets some that no other host uses. It probes
-// an address only if the agent asks for detection, and only on a link that is up.
-func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network) (*AddResult, error) {
+// addWithoutConflict requests addresses from the agent until it gets some that no other host has. If the coordinator
+// is the next plugin, that one may have to end the probe.
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network, coordinatorIsNext bool) (*AddResult, error) {
 	// The MTU comes first, because the pod's port may be lowering it while the agent looks for an address.
 	if err := network.KeepBridgeMTU(ctx); err != nil {
 		return nil, err
 	}
 	var used []Conflict
-	for range maxIPConflictRetries + 1 {
+	for range maxConflictsPerAdd {
+		request.AfterConflict = len(used) > 0
 		answer, err := agent.Add(ctx, request)
 		if err != nil {
 			return nil, withEarlierConflicts(used, err)
@@ -38,13 +43,13 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 				return nil, err
 			}
 		}
-		found, err := probeAddressesAndGateways(ctx, answer, request.Netns, request.Interface)
+		found, err := probeAddressesAndGateways(ctx, answer.Addresses, &request, coordinatorIsNext)
 		if err != nil {
 			return nil, err
 		}
-		conflicts, unreachable := conflictsOrGatewayError(answer, found)
+		conflicts := conflictsAmong(found)
 		if len(conflicts) == 0 {
-			return answer, unreachable
+			return answer, silentGatewayError(answer.Addresses, found)
 		}
 		used = append(used, conflicts...)
 		result, err := agent.Conflict(ctx, ConflictRequest{Attachment: request.Attachment, Conflicts: conflicts})
@@ -55,56 +60,108 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 			return nil, conflictError(conflicts, result.Reason)
 		}
 	}
-	return nil, conflictError(used, "these addresses are quarantined, and the request is retried")
+	return nil, conflictError(used, quarantinedReason)
 }
 
-// probeAddressesAndGateways runs the conflict and gateway detection that the agent asks for. It returns no
-// findings if the link does not exist yet or does not use ARP.
-func probeAddressesAndGateways(ctx context.Context, answer *AddResult, netns, ifName string) ([]detect.Finding, error) {
-	var targets []detect.Target
-	for _, a := range answer.Addresses {
-		target := detect.Target{Addr: a.Prefix.Addr(), Conflict: a.ConflictDetection}
+const quarantinedReason = "no pod gets such an address for a while, and the request is retried"
+
+// FailForConflict reports a conflict that a later plugin has found, when it is too late for another address. It returns
+// the error with which that plugin fails the ADD.
+func (c *Client) FailForConflict(ctx context.Context, at Attachment, conflict Conflict) error {
+	conflicts := []Conflict{conflict}
+	result, err := c.Conflict(ctx, ConflictRequest{Attachment: at, Conflicts: conflicts})
+	switch {
+	case err != nil:
+		err = withEarlierConflicts(conflicts, err)
+	case result.SetAside:
+		err = conflictError(conflicts, quarantinedReason)
+	default:
+		err = conflictError(conflicts, result.Reason)
+	}
+	return Printable(err, AddFailed+": ")
+}
+
+// probeAddressesAndGateways runs the probes that the agent asks for, and returns a finding for each address. It returns
+// none if the link cannot be probed, or if the coordinator takes the answer.
+func probeAddressesAndGateways(ctx context.Context, addresses []Address, at *AddRequest, coordinatorIsNext bool) ([]detect.Finding, error) {
+	targets := probeTargetsOf(addresses)
+	if !slices.ContainsFunc(targets, func(t detect.Target) bool { return t.Effort != 0 || t.Gateway.IsValid() }) {
+		return nil, nil
+	}
+	if only := targets[0]; coordinatorIsNext && len(targets) == 1 && only.Prefix.Addr().Is4() && only.Effort == detect.Quick && !only.Gateway.IsValid() {
+		if begun, err := detect.Begin(ctx, at.Netns, at.Interface, only.Prefix.Addr()); begun || err != nil {
+			return nil, probeError(addresses, err)
+		}
+	}
+	for until := time.Now().Add(predecessorPatience); ; {
+		found, err := detect.Probe(ctx, at.Netns, at.Interface, targets)
+		waits := false
+		for i, f := range found {
+			if f.UsedBy != nil && addresses[i].Needed {
+				waits, targets[i].Effort = true, detect.Long // One lost frame must not end the wait.
+			}
+		}
+		if !waits || time.Now().After(until) {
+			return found, probeError(addresses, err)
+		}
+	}
+}
+
+func probeTargetsOf(addresses []Address) (targets []detect.Target) {
+	for _, a := range addresses {
+		t := detect.Target{Prefix: a.Prefix}
+		switch a.Probe {
+		case ProbeQuick:
+			t.Effort = detect.Quick
+		case ProbeLong, ProbeRequired:
+			t.Effort = detect.Long
+		}
 		if a.GatewayDetection {
-			target.Gateway = a.Gateway
+			t.Gateway = a.Gateway
 		}
-		if target.Conflict || target.Gateway.IsValid() {
-			targets = append(targets, target)
-		}
+		targets = append(targets, t)
 	}
-	if len(targets) == 0 {
-		return nil, nil
-	}
-	found, err := detect.Probe(ctx, netns, ifName, targets)
-	if errors.Is(err, detect.ErrNoLink) || errors.Is(err, detect.ErrNoNeighbours) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, &Error{
-			Code: types.ErrTryAgainLater, Message: AddFailed + ": " + err.Error(),
-			Details: "the addresses may be in use, so the pod does not get them: check that the interface's master is up and has a carrier, or turn ipam.enableIPConflictDetection and ipam.enableGatewayDetection off",
-		}
-	}
-	return found, nil
+	return targets
 }
 
-// conflictsOrGatewayError returns the probed addresses that other hosts use. If no address is in use but a gateway
-// did not answer, it returns an error that names the gateway.
-func conflictsOrGatewayError(answer *AddResult, findings []detect.Finding) (conflicts []Conflict, gatewayErr error) {
-	var silent []string
+// probeError returns the error of an ADD whose probe has failed with err, or nil if the pod starts without the probe.
+func probeError(addresses []Address, err error) error {
+	isRequired := slices.ContainsFunc(addresses, func(a Address) bool { return a.Probe == ProbeRequired || a.GatewayDetection })
+	hasNoNeighbours := errors.Is(err, detect.ErrNoLink) || errors.Is(err, detect.ErrNoNeighbours)
+	if err == nil || hasNoNeighbours || !isRequired && detect.IsOffLink(err) {
+		return nil
+	}
+	advice := "the request is retried; if it keeps failing, set ipam.probeAddresses=false"
+	if isRequired {
+		advice = "check that the interface's master is up and has a carrier, or turn ipam.enableIPConflictDetection and ipam.enableGatewayDetection off"
+	}
+	return &Error{
+		Code: types.ErrTryAgainLater, Message: AddFailed + ": " + err.Error(),
+		Details: "the addresses may be in use, so the pod does not get them: " + advice,
+	}
+}
+
+func conflictsAmong(findings []detect.Finding) (conflicts []Conflict) {
 	for _, f := range findings {
 		if f.UsedBy != nil {
 			conflicts = append(conflicts, Conflict{Address: f.Addr, MAC: f.UsedBy.String()})
 		}
+	}
+	return conflicts
+}
+
+// silentGatewayError returns an error that names the gateways which did not answer, or nil.
+func silentGatewayError(addresses []Address, findings []detect.Finding) error {
+	var silent []string
+	for i, f := range findings {
 		if f.NoGateway {
-			// Only the answer's addresses were probed.
-			a := answer.Addresses[slices.IndexFunc(answer.Addresses, func(a Address) bool { return a.Prefix.Addr() == f.Addr })]
-			silent = append(silent, fmt.Sprintf("%s of pool %s", a.Gateway, a.Pool))
+			silent = append(silent, fmt.Sprintf("%s of pool %s", addresses[i].Gateway, addresses[i].Pool))
 		}
 	}
-	if len(conflicts) > 0 || len(silent) == 0 {
-		return conflicts, nil
+	if len(silent) == 0 {
+		return nil
 	}
-	return nil, &Error{
+	return &Error{
 		Code:    types.ErrTryAgainLater,
 		Message: fmt.Sprintf("%s: gateway %s does not answer", AddFailed, strings.Join(silent, " and ")),
 		Details: "the pod keeps its addresses and the request is retried: check that the gateway is up, that spec.gateway of the pool is right, and that the interface is in the right VLAN",

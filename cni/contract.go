@@ -118,6 +118,8 @@ type AddRequest struct {
 	// Routes lists the destinations in the network's "routes" that compete with another interface's default route. The
 	// plugin adds these routes itself, and the agent only warns about them.
 	Routes []netip.Prefix `json:"routes,omitempty"`
+	// AfterConflict is set if the same ADD has had to give an address back, because another host uses it.
+	AfterConflict bool `json:"afterConflict,omitempty"`
 }
 
 // Master is the node's parent interface of the pod's interface. For an SR-IOV virtual function, it is the
@@ -154,10 +156,30 @@ type Address struct {
 	// Gateway is the gateway of the pool, or the zero Addr if it has none.
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	Pool    string     `json:"pool"`
-	// ConflictDetection makes the plugin probe whether another host uses the address. GatewayDetection makes
-	// it probe whether Gateway answers. Both probes run before the plugin answers the runtime.
-	ConflictDetection bool `json:"enableIPConflictDetection,omitempty"`
-	GatewayDetection  bool `json:"enableGatewayDetection,omitempty"`
+	// Probe says how the plugin looks for another host that uses the address. It is empty for no probe.
+	Probe Probe `json:"probe,omitempty"`
+	// Needed is set if the pod gets no other address after a conflict.
+	Needed bool `json:"needed,omitempty"`
+	// GatewayDetection makes the plugin probe whether Gateway answers.
+	GatewayDetection bool `json:"enableGatewayDetection,omitempty"`
+}
+
+// Probe is a way to look for another holder of an address.
+type Probe string
+
+const (
+	// ProbeQuick takes 10 ms, or runs beside the other plugins. ProbeLong takes 0.3 s.
+	ProbeQuick Probe = "quick"
+	ProbeLong  Probe = "long"
+	// ProbeRequired is a long probe without which the pod does not start, as on a link without carrier.
+	ProbeRequired Probe = "required"
+)
+
+// SkipProbes keeps the plugin from sending any probe for the addresses.
+func (r *AddResult) SkipProbes() {
+	for i := range r.Addresses {
+		r.Addresses[i].Probe, r.Addresses[i].GatewayDetection = "", false
+	}
 }
 
 // Route is a route of the interface.

@@ -23,7 +23,7 @@ func Versions() version.PluginInfo {
 }
 
 // Add implements ADD (CNI spec, section 2). It requests the addresses of an interface from the agent and
-// prints them in the CNI version of the configuration. If the agent asks for it, Add first checks the link
+// prints them in the CNI version of the configuration. Add first checks the link
 // (link.go) and probes whether the addresses are in use (conflictprobe.go). All verbs return errors of type
 // *types.Error. The messages of Add's errors contain [AddFailed].
 func Add(ctx context.Context, args *skel.CmdArgs) error {
@@ -92,7 +92,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		Chosen:              append(static, former.ranges.Static()...),
 		Ranges:              former.ranges,
 		Routes:              former.competing,
-	}, link)
+	}, link, conf.IPAM.CoordinatorIsNext)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")
 	}

@@ -217,7 +217,7 @@ func TestPodStartsAgainWhileItsAdoptionHasNoAnswer(t *testing.T) {
 		adopting.Go(func() { _ = a.Adopt(w.Context(), s.uid) })
 		w.settle() // the requests are repeated for ten seconds
 		began := time.Now()
-		if aside, err := a.SetAside(w.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, s.addrs[:1], time.Minute); aside || err != nil {
+		if aside, err := a.SetAside(w.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, usedByHost(s.addrs[:1]), time.Minute); aside || err != nil {
 			w.Errorf("an address that may be pinned was set aside: %t, %v", aside, err)
 		}
 		for i := range 2 {

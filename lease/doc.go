@@ -56,7 +56,8 @@
 // So two nodes never assign the same address, and one node never assigns it twice. A take-over is the only step
 // that takes an address from a working node, and the pin keeps that address for its holder. The holder has one pod
 // at a time, because in Kubernetes a StatefulSet's pod is gone before its name is used again. Only the two pods of a
-// migrating virtual machine share an address on purpose, and its pin stays until all its bearers have ended.
+// migrating virtual machine share an address on purpose, and its pin stays until all its bearers have ended. A forced
+// deletion leaves a sandbox without a pod, from which its node takes the address (superseded.go).
 //
 // # An address on its node
 //
@@ -168,8 +169,8 @@
 // the block before the mark, the collector's check finds the pod. If it reads after the mark, it takes the mark
 // off before it answers, and the removal fails with a conflict.
 //
-// A lessee withdraws pins of its own lease without that check, if no endpoint names them or no pod was ever
-// answered with them. Another node would have to take the lease over first, and that update conflicts too. An
+// A lessee withdraws pins of its own lease without that check, if no endpoint names them or no pod has ever
+// started with them. Another node would have to take the lease over first, and that update conflicts too. An
 // earlier pod of a virtual machine may use an address without lease and endpoint, so the lessee leaves such a pin to
 // the collector.
 //

@@ -61,6 +61,8 @@ type Entry struct {
 	// Others are the container IDs of the pod's other sandboxes that have asked for the address and have not
 	// released it: earlier sandboxes, or sandboxes whose ADD came late.
 	Others []string `json:"others,omitempty"`
+	// Earlier names the pods of those sandboxes that belong to a predecessor, which was deleted by force.
+	Earlier []Use `json:"earlier,omitempty"`
 	// Netns maps the container IDs in Container and Others to their network namespaces, as far as the caller
 	// could see them ([Request.Netns]). For a Cooling or Retained address it covers all sandboxes that had
 	// the address last.
@@ -68,10 +70,12 @@ type Entry struct {
 	// Sticky is set if the address is pinned to a StatefulSet pod's name or a virtual machine
 	// ([Entry.Identity]).
 	Sticky bool `json:"sticky,omitempty"`
+	// Origin decides whether the pod gets another address after a conflict ([Entry.Replaceable]).
+	Origin Origin `json:"origin,omitempty"`
 	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
 	// yet.
 	Ahead bool `json:"ahead,omitempty"`
-	// Evicted is set if [Lessee.Evict] has given the address up. An earlier release ignores it, and retains the address again.
+	// Evicted is set if [Lessee.Evict] or [Lessee.SetAside] has given the address up. An earlier release ignores it, and retains the address again.
 	Evicted bool `json:"evicted,omitempty"`
 	// Unsearched is set for a Cooling address that a sandbox may have which the journal does not know. It cools down
 	// until [Lessee.Search] has not found it.

@@ -98,7 +98,7 @@ func TestRestEndsEarlyOnlyForAnAddressThatAwaitsItsSandbox(t *testing.T) {
 			return nil
 		}, lease.Cooling},
 		"another machine uses it": {func(n *node, s sandbox) error {
-			_, err := n.SetAside(t.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, s.addrs, forNext)
+			_, err := n.SetAside(t.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, usedByHost(s.addrs), forNext)
 			return err
 		}, lease.Cooling},
 	} {

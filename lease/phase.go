@@ -17,7 +17,7 @@ type Phase uint8
 //	GivenUp              -> Retained, Cooling    Tidy, after a minute
 //	Answered             -> AdoptionInterrupted  the last DEL while Adopt pins the address; then like GivenUp
 //	AdoptionInterrupted  -> Answered             the pod's next sandbox
-//	Answered             -> InConflict           SetAside
+//	Answered             -> InConflict           SetAside; through Unrequested if the address is pinned
 //	SandboxUnknown       -> Retained, Cooling    the end of the pod
 const (
 	// PhaseFree is the phase of the zero Entry.
@@ -34,7 +34,7 @@ const (
 	// PhaseGivenUp means that the pinning of a new address is unfinished, and no sandbox waits for it any
 	// more. The pin may exist, and the pod's successor may finish the work.
 	PhaseGivenUp
-	// PhaseUnrequested means that the address was given up by [Lessee.Evict], or was pinned in advance for an
+	// PhaseUnrequested means that the address was given up by [Lessee.Evict] or [Lessee.SetAside], or was pinned in advance for an
 	// ADD that will not come.
 	PhaseUnrequested
 	// PhaseAdoptionInterrupted means that the sandbox ended while [Lessee.Adopt] was pinning its address.

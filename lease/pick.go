@@ -77,7 +77,7 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool
 				clusterResponds = err == nil || errors.Is(err, ErrSearching)
 			}
 			if ok {
-				return r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr)), nil
+				return r.newCandidate(addr, p, OriginPicked), nil
 			}
 		}
 	}
@@ -94,6 +94,13 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool
 		exhausted.Pools = append(exhausted.Pools, p.Name)
 	}
 	return Entry{}, exhausted
+}
+
+// newCandidate returns the entry of an address of a pool that the request has reserved, and has yet to be assigned.
+func (r *Request) newCandidate(addr netip.Addr, p Pool, origin Origin) Entry {
+	e := r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr))
+	e.Origin = origin
+	return e
 }
 
 // ClaimAhead leases up to p.Plenty addresses of the pool before any pod waits for them. It does nothing while

@@ -40,6 +40,7 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 	l.mu.Lock()
 	for i, e := range picked {
 		picked[i] = r.newJournalEntry(e.Addr, Placing, l.now(), e.Detail)
+		picked[i].Origin = e.Origin
 		l.journal.set(picked[i])
 	}
 	l.mu.Unlock()

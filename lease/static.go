@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 )
 
 // A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
@@ -124,7 +123,7 @@ func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, a
 			return Entry{}, err
 		}
 	}
-	return r.newJournalEntry(addr, "", time.Time{}, pools[i].Detail(addr)), nil
+	return r.newCandidate(addr, pools[i], OriginNamed), nil
 }
 
 // claimStaticAddr leases and reserves a static address. If the address is taken, claimStaticAddr pins it to the

@@ -265,11 +265,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	if err != nil {
 		return fmt.Errorf("settle which identity owns %s: %w", addr, err)
 	}
-	l.changeEntryUnlessReassigned(&e, func() {
-		cooling := Entry{Addr: addr, Netns: e.Netns}
-		l.startCoolDown(&cooling, l.coolDown)
-		l.journal.set(cooling)
-	})
+	l.changeEntryUnlessReassigned(&e, func() { l.journal.set(l.entryAfterUnpinning(&e)) })
 	return nil
 }
 

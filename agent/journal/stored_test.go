@@ -155,7 +155,7 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 	})
 	web := lease.Request{Owner: lease.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
 	conflict := acquired(t, l, web)
-	if aside, err := l.SetAside(t.Context(), lease.Sandbox{Owner: web.Owner, Container: web.Container}, []netip.Addr{conflict}, quarantine); err != nil || !aside {
+	if aside, err := l.SetAside(t.Context(), lease.Sandbox{Owner: web.Owner, Container: web.Container}, map[netip.Addr]string{conflict: ""}, quarantine); err != nil || !aside {
 		t.Fatalf("set aside: %t, %v", aside, err)
 	}
 	fault.Kind = leasetest.Lost

@@ -61,7 +61,7 @@ func TestDetection(t *testing.T) {
 		run  func(*testing.T, *cluster)
 	}{
 		{"StatelessPodMovesToAddressesNobodyUses", statelessMoves},
-		{"StatefulSetPodStaysAndSaysSo", statefulSetStays},
+		{"PodWithAStaticAddressWaitsAndSaysSo", statefulSetStays},
 		{"PodWithoutUnusedAddressIsToldWhoUsesThem", allUsed},
 		{"ScarcePoolWithoutUnusedAddressSaysBoth", scarceUsed},
 		{"PodWithoutGatewayKeepsItsAddress", noGateway},
@@ -87,7 +87,7 @@ func wired(t *testing.T, status int, text string) (a *agent, env []string, stran
 		switch r.URL.Path {
 		case cni.PathAdd:
 			adds++
-			fmt.Fprintf(w, `{"addresses":[{"prefix":"10.30.0.%d/16","pool":"p","enableIPConflictDetection":true}]}`, adds)
+			fmt.Fprintf(w, `{"addresses":[{"prefix":"10.30.0.%d/16","pool":"p","probe":"required"}]}`, adds)
 		case cni.PathConflict:
 			w.WriteHeader(status)
 			io.WriteString(w, text)
@@ -108,7 +108,8 @@ func TestConflictIsReportedAndAnotherAddressAskedFor(t *testing.T) {
 	add := call{"POST", "/v1/add", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},"network":"lan","plugin":"macvlan","link":"ens192","netns":"` + netns + `"}`}
 	agent.mustHaveBeenAsked(t, add,
 		call{"POST", "/v1/conflict", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},
-			"conflicts":[{"address":"10.30.0.1","mac":"` + stranger.String() + `"}]}`}, add)
+			"conflicts":[{"address":"10.30.0.1","mac":"` + stranger.String() + `"}]}`},
+		call{add.Method, add.Path, strings.TrimSuffix(add.Body, "}") + `,"afterConflict":true}`})
 }
 
 // Also when the agent does not take the report, the error names the machine
@@ -140,7 +141,7 @@ func TestConflictThatCannotBeReportedFailsTheAdd(t *testing.T) {
 
 func TestAddressesOfAMissingNamespaceAreNotGivenUnprobed(t *testing.T) {
 	t.Parallel()
-	agent := newAgent(t, http.StatusOK, `{"addresses":[{"prefix":"10.30.0.1/16","pool":"p","enableIPConflictDetection":true}]}`)
+	agent := newAgent(t, http.StatusOK, `{"addresses":[{"prefix":"10.30.0.1/16","pool":"p","probe":"required"}]}`)
 	printed := cniError(t, runPlugin(t, "spiderpool", network("1.0.0", agent.socket, "", ""), environment("ADD")...))
 	if printed.Code != types.ErrTryAgainLater || !strings.Contains(printed.Details, "the addresses may be in use") {
 		t.Errorf("printed %+v", printed)
@@ -418,10 +419,13 @@ func statefulSetStays(t *testing.T, c *cluster) {
 	c.pool(t, "stays", v2beta1.IPPoolSpec{Subnet: "10.21.0.0/16", IPs: v2beta1.Ranges{"10.21.0.1-10.21.0.9"}})
 	lan := nettest.NewSwitch(t)
 	host, mac := lan.Host(t, prefixes("10.21.0.1/16")...)
-	p := c.pod(t, "stays-0", `{"ipv4":["stays"]}`, c.member(t, "stays"))
+	p := c.pod(t, "stays-0", `{"ipv4":["stays"]}`, func(pod *corev1.Pod) {
+		c.member(t, "stays")(pod)
+		pod.Annotations["holdfast.dev/addresses"] = `{"eth0":["10.21.0.1"]}`
+	})
 	lan.Plug(t, p.netns, "eth0")
 	for range 2 {
-		says(t, p.fail(t), "10.21.0.1 is used by "+mac.String(), "pod default/stays-0 keeps its address")
+		says(t, p.fail(t), "10.21.0.1 is used by "+mac.String(), "the pod needs this address")
 	}
 	entries := c.journal(t, "10.21.0.0/16")
 	if len(entries) != 1 || entries[0].State != lease.Retained || entries[0].Addr != netip.MustParseAddr("10.21.0.1") {
@@ -452,10 +456,10 @@ func statefulSetStays(t *testing.T, c *cluster) {
 }
 
 func allUsed(t *testing.T, c *cluster) {
-	c.pool(t, "used", v2beta1.IPPoolSpec{Subnet: "10.22.0.0/16", IPs: v2beta1.Ranges{"10.22.0.1-10.22.0.9"}})
+	c.pool(t, "used", v2beta1.IPPoolSpec{Subnet: "10.22.0.0/16", IPs: v2beta1.Ranges{"10.22.0.1-10.22.0.19"}})
 	lan := nettest.NewSwitch(t)
 	var all []string
-	for i := range 9 {
+	for i := range 19 {
 		all = append(all, fmt.Sprintf("10.22.0.%d/16", i+1))
 	}
 	_, mac := lan.Host(t, prefixes(all...)...)
@@ -463,19 +467,19 @@ func allUsed(t *testing.T, c *cluster) {
 	lan.Plug(t, p.netns, "eth0")
 	got := p.fail(t)
 	says(t, got, "IP conflict", mac.String(), "excludeIPs")
-	if n := strings.Count(got.Msg, "is used by"); n != 4 {
-		t.Errorf("it names %d addresses, want the first one and three moves: %s", n, got.Msg)
+	if n := strings.Count(got.Msg, "is used by"); n != 16 {
+		t.Errorf("it names %d addresses, want the 16 that one ADD tries: %s", n, got.Msg)
 	}
-	if entries := c.journal(t, "10.22.0.0/16"); len(entries) != 4 {
-		t.Errorf("the journal has %+v, want the four that were set aside", entries)
+	if entries := c.journal(t, "10.22.0.0/16"); len(entries) != 16 {
+		t.Errorf("the journal has %+v, want the 16 that were set aside", entries)
 	}
-	const advised = `{"spec": {"ips": ["10.22.0.1-10.22.0.10"], "excludeIPs": ["10.22.0.1-10.22.0.9"]}}`
+	const advised = `{"spec": {"ips": ["10.22.0.1-10.22.0.20"], "excludeIPs": ["10.22.0.1-10.22.0.19"]}}`
 	if _, err := c.kinds.IPPools().Patch(t.Context(), "used", apitypes.MergePatchType, []byte(advised), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	apitest.Eventually(t, func() string {
 		p.tries++
-		if got := p.call(t, "ADD"); !strings.Contains(got.Stdout, `"10.22.0.10/16"`) {
+		if got := p.call(t, "ADD"); !strings.Contains(got.Stdout, `"10.22.0.20/16"`) {
 			mustSucceed(t, p.call(t, "DEL"))
 			return fmt.Sprintf("the pod got %+v, want the address that is not excluded", got)
 		}
@@ -486,10 +490,14 @@ func allUsed(t *testing.T, c *cluster) {
 func scarceUsed(t *testing.T, c *cluster) {
 	c.pool(t, "scarce", v2beta1.IPPoolSpec{Subnet: "10.23.0.0/16", IPs: v2beta1.Ranges{"10.23.0.1-10.23.0.2"}})
 	lan := nettest.NewSwitch(t)
-	_, mac := lan.Host(t, prefixes("10.23.0.1/16", "10.23.0.2/16")...)
+	host, mac := lan.Host(t, prefixes("10.23.0.1/16", "10.23.0.2/16")...)
 	p := c.pod(t, "scarce", `{"ipv4":["scarce"]}`, nil)
 	lan.Plug(t, p.netns, "eth0")
 	says(t, p.fail(t), "all IP addresses used out", "10.23.0.1 is used by "+mac.String(), "10.23.0.2 is used by "+mac.String())
+	host.Run(t, "ip", "address", "flush", "dev", "eth0")
+	if got := p.add(t); !slices.Equal(got, []string{"10.23.0.1/16"}) {
+		t.Errorf("after the host has gone, the pod got %s", got)
+	}
 }
 
 func noGateway(t *testing.T, c *cluster) {

@@ -14,7 +14,7 @@ import (
 )
 
 // announceIfDisabledByCluster announces the interface's addresses if only the SpiderCoordinator has turned the plugin
-// off. The network's IPAM cannot know that, and has left the announcement to this plugin.
+// off. The network's IPAM cannot know that, and has left the announcement and the end of its probe to this plugin.
 func (c *networkConfig) announceIfDisabledByCluster(ctx context.Context, args *skel.CmdArgs) error {
 	if c.Mode == modeDisabled {
 		return nil
@@ -22,6 +22,9 @@ func (c *networkConfig) announceIfDisabledByCluster(ctx context.Context, args *s
 	result, err := current.NewResultFromResult(c.PrevResult)
 	if err != nil {
 		return fmt.Errorf("decode prevResult: %w", err)
+	}
+	if err := c.endProbe(ctx, args, result); err != nil {
+		return err
 	}
 	return announce.Result(ctx, args, result)
 }

@@ -97,7 +97,15 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	if err != nil {
 		return nil, err
 	}
+	if s.macPrefix != nil {
+		if err := c.endProbe(ctx, args, r.result); err != nil {
+			return nil, err
+		}
+	}
 	p, err := c.planAndApply(&r, args.StdinData, node, pod)
+	if err == nil && s.macPrefix == nil {
+		err = c.endProbe(ctx, args, r.result)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -20,23 +20,25 @@ import (
 //
 // The errors are those of [Probe].
 func Announce(ctx context.Context, path, ifname string, own, neighbours []netip.Addr) error {
-	return withProber(ctx, "announce the addresses of", path, ifname, func(s *prober) error {
-		// A packet socket without a protocol receives nothing, and sends frames of any EtherType.
-		var socket int
-		if err := s.podNetns.Do(func(ns.NetNS) (err error) {
-			socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	return withProber(ctx, "announce the addresses of", path, ifname, func(s *prober) error { return s.announceAll(own, neighbours) })
+}
+
+func (s *prober) announceAll(own, neighbours []netip.Addr) error {
+	// A packet socket without a protocol receives nothing, and sends frames of any EtherType.
+	var socket int
+	if err := s.podNetns.Do(func(ns.NetNS) (err error) {
+		socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+		return err
+	}); err != nil {
+		return fmt.Errorf("open a packet socket: %w", err)
+	}
+	defer netns.CloseInBackground(os.NewFile(uintptr(socket), "packet socket"))
+	for _, addr := range own {
+		if err := s.announce(socket, addr, neighbours); err != nil {
 			return err
-		}); err != nil {
-			return fmt.Errorf("open a packet socket: %w", err)
 		}
-		defer netns.CloseInBackground(os.NewFile(uintptr(socket), "packet socket"))
-		for _, addr := range own {
-			if err := s.announce(socket, addr, neighbours); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	}
+	return nil
 }
 
 // announce sends the frames of [Announce] for one address through a packet socket.

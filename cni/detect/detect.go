@@ -1,15 +1,20 @@
-// Package detect probes the link of a starting pod: whether another host uses the pod's addresses, and
-// whether its gateways answer.
+// Package detect asks a pod's link whether another host has the pod's addresses, and whether its gateways answer.
+// It also announces the addresses.
 //
-// The pod's interface exists and has no addresses yet, so the kernel cannot
-// send these probes. The package builds the frames itself and sends them
-// through packet sockets. For IPv4 it sends ARP probes (RFC 5227, section
-// 2.1.1), for IPv6 neighbour solicitations from the unspecified address (RFC
-// 4862, section 5.4). It waits much less than these documents say, because the
-// pod's start waits for it, and it needs no link-local address.
+// The interface need not have an address yet, so the package builds the frames itself and sends them through packet
+// sockets. For IPv4 it sends ARP probes (RFC 5227, section 2.1.1), for IPv6 neighbour solicitations from the
+// unspecified address (RFC 4862, section 5.4). No neighbour caches the sender of such a probe. The package waits much
+// less than these documents say, because a pod's start waits for it.
 //
-// The package cannot detect a host that is switched off, that answers late, or that is behind a switch port
-// that does not forward yet.
+//	detect.go    probes an interface's addresses and gateways
+//	holder.go    decides whether a host that answers really has the address
+//	beside.go    lets the kernel take the first answer, while the plugins go on
+//	running.go   probes and announces for a pod that runs
+//	announce.go  tells the neighbours of the addresses
+//	prober.go    finds the link, and sockets.go sends and receives on it
+//	arp.go       builds and parses the frames of IPv4, and ndp.go those of IPv6
+//
+// The package cannot detect a host that is switched off, or that is behind a switch port that does not forward yet.
 package detect
 
 import (
@@ -17,29 +22,46 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/netip"
 	"time"
 
+	"golang.org/x/net/bpf"
 	"golang.org/x/sync/errgroup"
 )
 
-// These constants set the number and timing of probes. A host on the same link answers within a millisecond,
-// or about ten under load. Probes are repeated because frames get lost. Confirming that an address is free
-// takes all probes, 0.3 s, where RFC 5227 waits 4 to 7 s.
+// Effort says how long a probe looks for another holder of an address. The zero value does not look.
+type Effort uint8
+
 const (
-	conflictProbeCount = 3
-	// gatewayProbeCount exceeds conflictProbeCount because a busy router answers ARP late. Probing stops at
-	// the first answer.
-	gatewayProbeCount = 5
-	// probeInterval is how long to wait for an answer after each probe.
-	probeInterval = 100 * time.Millisecond
-	// carrierTimeout limits how long a link may take to detect its carrier after it was set up. Virtual links
-	// detect it at once, but NIC drivers may poll every two seconds.
-	carrierTimeout = 3 * time.Second
+	// Quick sends one probe and waits 10 ms. A host on the same link usually answers within a millisecond.
+	Quick Effort = iota + 1
+	// Long sends three probes within 0.3 s, and so copes with lost frames and with busy hosts.
+	Long
+	// Patient sends one probe and waits a second. It is for a pod that runs already.
+	Patient
 )
 
-// Probe returns these errors for links that cannot be probed.
+// timing returns how many probes are broadcast, how long each waits, and how long each question waits with which a
+// host that has answered is examined.
+func (e Effort) timing() (probes int, wait, examinationWait time.Duration) {
+	switch e {
+	case Quick:
+		return 1, 10 * time.Millisecond, 20 * time.Millisecond
+	case Long:
+		return 3, 100 * time.Millisecond, 100 * time.Millisecond
+	case Patient:
+		return 1, time.Second, time.Second
+	}
+	return 0, 0, 0
+}
+
+// A gateway gets more requests than an address gets probes, because a busy router answers late. The requests stop at
+// the first answer.
+const gatewayRequests, gatewayWait = 5, 100 * time.Millisecond
+
+// These errors mean that a link cannot be probed.
 var (
 	// ErrNoLink means that the interface does not exist. Some main plugins,
 	// such as ptp, create it only after they have requested addresses.
@@ -52,32 +74,37 @@ var (
 	ErrNoCarrier = errors.New("there is no carrier")
 )
 
-// Target is an address to probe or to announce.
+// IsOffLink reports whether an error of this package means that no frame can reach a neighbour: the network namespace
+// or the interface is missing, or the link has no neighbours or no carrier.
+func IsOffLink(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrNoLink) || errors.Is(err, ErrNoNeighbours) || errors.Is(err, ErrNoCarrier)
+}
+
+// Target is an address to probe.
 type Target struct {
-	// Addr is the pod's future address.
-	Addr netip.Addr
-	// Conflict requests a probe for other hosts that use Addr.
-	Conflict bool
-	// Gateway, if valid, is probed with Addr as the source. Both addresses must be of the same IP family.
+	// Prefix is the pod's address, with the length of its subnet.
+	Prefix netip.Prefix
+	Effort Effort
+	// Suspect is a host that has answered for the address before ([Answered]), or nil.
+	Suspect net.HardwareAddr
+	// Gateway, if valid, is asked with the address as the source. Both must be of the same IP family.
 	Gateway netip.Addr
 }
 
-// Finding is the result of probing one Target. Its Addr repeats the Addr of that Target.
+// Finding is the result of probing one Target.
 type Finding struct {
 	Addr netip.Addr
-	// UsedBy is the MAC address of the host that uses Addr, or nil.
+	// UsedBy is the MAC address of another host that has Addr, or nil.
 	UsedBy net.HardwareAddr
 	// NoGateway is set if the target's gateway did not answer.
 	NoGateway bool
 }
 
-// Probe sets the interface up in the network namespace at path, probes all targets in parallel, and announces
-// each address that passes its probes (RFC 5227, section 2.3; RFC 4861, section 7.2.6). It returns one
-// finding for each target, in order. After a conflict it does not probe the gateway, since the pod must not
-// use the address.
+// Probe sets the interface up in the network namespace at path, and probes all targets in parallel. It returns one
+// finding for each target, in order. After a conflict it does not ask the gateway, which would take the pod for the
+// holder of the address.
 //
-// On a link with a carrier, Probe takes at most 1 s, and 0.3 s if the addresses are free and the gateways
-// answer. It returns [ErrNoLink], [ErrNoNeighbours] or [ErrNoCarrier] for a link that cannot be probed, and
+// Probe returns [ErrNoLink], [ErrNoNeighbours] or [ErrNoCarrier] for a link that cannot be probed, and
 // passes on errors from the namespace, the link and its sockets.
 func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Finding, error) {
 	findings := make([]Finding, len(targets))
@@ -95,7 +122,7 @@ func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Findin
 		if unreadable == nil && !isRunning(link) {
 			return ErrNoCarrier
 		}
-		return cmp.Or(err, unreadable)
+		return cmp.Or(unreadable, err)
 	})
 	if err != nil {
 		return nil, err
@@ -103,68 +130,43 @@ func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Findin
 	return findings, nil
 }
 
-// probeTarget probes one target, and announces its address if the probes find no problem.
 func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err error) {
-	f.Addr = t.Addr
-	p, err := protocolOf(t.Addr)
+	f.Addr = t.Prefix.Addr()
+	c, err := s.converse(f.Addr)
 	if err != nil {
 		return f, err
 	}
-	conns, err := s.openPacketSockets(p)
-	if err != nil {
+	defer c.close()
+	if f.UsedBy, err = findHolder(ctx, c, t); err != nil || f.UsedBy != nil || !t.Gateway.IsValid() {
 		return f, err
 	}
-	defer conns.close()
-	if t.Conflict {
-		frame, err := p.probe(s.mac(), t.Addr)
-		if err != nil {
-			return f, err
-		}
-		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbeCount, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
-			return p.conflictingMAC(payload, senderMAC, s.mac(), t.Addr)
-		})
-		if err != nil || f.UsedBy != nil {
-			return f, err
-		}
-	}
-	if t.Gateway.IsValid() {
-		frame, err := p.request(s.mac(), t.Addr, t.Gateway)
-		if err != nil {
-			return f, err
-		}
-		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbeCount, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
-			return p.resolvedMAC(payload, senderMAC, t.Gateway)
-		})
-		if f.NoGateway = gateway == nil; err != nil || f.NoGateway {
-			return f, err
-		}
-	}
-	frame, err := p.announcement(s.mac(), t.Addr)
-	if err != nil {
-		return f, err
-	}
-	// If the announcement gets lost, the neighbours' caches are updated later.
-	_ = conns.send(frame)
-	return f, nil
+	answered, err := c.askGateway(ctx, f.Addr, t.Gateway)
+	f.NoGateway = !answered
+	return f, err
 }
 
 // neighbourProtocol resolves addresses of one family: ARP or neighbour discovery.
 type neighbourProtocol interface {
 	etherType() int
+	// filter returns a BPF program that passes at least the frames in which claimIn finds a claim, or nil for all frames.
+	filter() []bpf.Instruction
 	// multicastGroups returns the multicast MAC addresses to listen on.
 	multicastGroups() []net.HardwareAddr
-	// probe returns a request for addr with an unspecified source address, so that no neighbour caches the
-	// sender.
+	// probe returns a request for addr with an unspecified source address.
 	probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error)
-	// conflictingMAC returns the MAC address of a host that, according to a received frame, uses addr or
-	// probes for it too. It returns nil for other frames.
-	conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr
 	// request returns a frame that asks for the MAC address of wanted, with addr as the source.
 	request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error)
-	// resolvedMAC returns the MAC address of wanted if a received frame contains it, or nil.
-	resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
 	// announcement returns a frame that updates the neighbours' caches for addr.
 	announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error)
+	// claimIn returns what a received frame says about its sender's address. Another host's probe claims nothing:
+	// switches that track devices send probes for the addresses of others.
+	claimIn(payload []byte, senderMAC net.HardwareAddr) (claim, bool)
+}
+
+// claim is a frame's statement that a MAC address has an IP address.
+type claim struct {
+	addr netip.Addr
+	mac  [macLen]byte
 }
 
 type ethernetFrame struct {

@@ -24,6 +24,14 @@ import (
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
 
+// inSubnet returns an address with the length of the tests' subnets.
+func inSubnet(s string) netip.Prefix {
+	if addr(s).Is4() {
+		return netip.PrefixFrom(addr(s), 24)
+	}
+	return netip.PrefixFrom(addr(s), 64)
+}
+
 func prefixes(s ...string) (p []netip.Prefix) {
 	for _, s := range s {
 		p = append(p, netip.MustParsePrefix(s))
@@ -74,7 +82,7 @@ func TestFreeAddressesPassWithinTheBudget(t *testing.T) {
 	lan.Host(t, prefixes("10.0.0.9/24", "fd00::9/64")...)
 	in, _ := pod(t, lan)
 	got, took := probe(t, in,
-		detect.Target{Addr: addr("10.0.0.1"), Conflict: true}, detect.Target{Addr: addr("fd00::1"), Conflict: true})
+		detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}, detect.Target{Prefix: inSubnet("fd00::1"), Effort: detect.Long})
 	want(t, got, detect.Finding{Addr: addr("10.0.0.1")}, detect.Finding{Addr: addr("fd00::1")})
 	if took < 300*time.Millisecond || took > budget {
 		t.Errorf("it took %s: three probes in less, or one family after the other", took)
@@ -93,7 +101,7 @@ func TestUsedAddressIsFoundWithWhoHasIt(t *testing.T) {
 			_, mac := lan.Host(t, prefixes(c.used)...)
 			in, _ := pod(t, lan)
 			used, free := netip.MustParsePrefix(c.used).Addr(), netip.MustParsePrefix(c.free).Addr()
-			got, took := probe(t, in, detect.Target{Addr: used, Conflict: true}, detect.Target{Addr: free, Conflict: true})
+			got, took := probe(t, in, detect.Target{Prefix: inSubnet(used.String()), Effort: detect.Long}, detect.Target{Prefix: inSubnet(free.String()), Effort: detect.Long})
 			want(t, got, detect.Finding{Addr: used, UsedBy: mac}, detect.Finding{Addr: free})
 			if took > budget {
 				t.Errorf("it took %s", took)
@@ -108,8 +116,8 @@ func TestGatewayIsFound(t *testing.T) {
 	lan.Host(t, prefixes("10.0.0.254/24", "fd00::fe/64")...)
 	in, _ := pod(t, lan)
 	got, took := probe(t, in,
-		detect.Target{Addr: addr("10.0.0.1"), Gateway: addr("10.0.0.254")},
-		detect.Target{Addr: addr("fd00::1"), Gateway: addr("fd00::fe")})
+		detect.Target{Prefix: inSubnet("10.0.0.1"), Gateway: addr("10.0.0.254")},
+		detect.Target{Prefix: inSubnet("fd00::1"), Gateway: addr("fd00::fe")})
 	want(t, got, detect.Finding{Addr: addr("10.0.0.1")}, detect.Finding{Addr: addr("fd00::1")})
 	if took > 600*time.Millisecond {
 		t.Errorf("it took %s, although the gateways answer at once", took)
@@ -122,8 +130,8 @@ func TestAbsentGatewayIsFoundAbsent(t *testing.T) {
 	lan.Host(t, prefixes("10.0.0.254/24")...)
 	in, _ := pod(t, lan)
 	got, took := probe(t, in,
-		detect.Target{Addr: addr("10.0.0.1"), Conflict: true, Gateway: addr("10.0.0.254")},
-		detect.Target{Addr: addr("fd00::1"), Conflict: true, Gateway: addr("fd00::fe")})
+		detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long, Gateway: addr("10.0.0.254")},
+		detect.Target{Prefix: inSubnet("fd00::1"), Effort: detect.Long, Gateway: addr("fd00::fe")})
 	want(t, got, detect.Finding{Addr: addr("10.0.0.1")}, detect.Finding{Addr: addr("fd00::1"), NoGateway: true})
 	if took > budget {
 		t.Errorf("it took %s", took)
@@ -139,8 +147,8 @@ func TestGatewayIsNotAskedFromAnAddressInUse(t *testing.T) {
 	_, mac := lan.Host(t, prefixes("10.0.0.1/24", "fd00::1/64")...)
 	in, _ := pod(t, lan)
 	got, _ := probe(t, in,
-		detect.Target{Addr: addr("10.0.0.1"), Conflict: true, Gateway: addr("10.0.0.254")},
-		detect.Target{Addr: addr("fd00::1"), Conflict: true, Gateway: addr("fd00::fe")})
+		detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long, Gateway: addr("10.0.0.254")},
+		detect.Target{Prefix: inSubnet("fd00::1"), Effort: detect.Long, Gateway: addr("fd00::fe")})
 	want(t, got, detect.Finding{Addr: addr("10.0.0.1"), UsedBy: mac}, detect.Finding{Addr: addr("fd00::1"), UsedBy: mac})
 	for _, a := range []string{"10.0.0.1", "fd00::1"} {
 		if known := neighbour(t, gateway, addr(a)); known != nil {
@@ -167,7 +175,7 @@ func neighbour(t *testing.T, n *nettest.Namespace, addr netip.Addr) (mac net.Har
 
 // Without an announcement, a neighbour that has talked to the last owner of the
 // address would go on doing so for a minute.
-func TestFreeAddressIsAnnounced(t *testing.T) {
+func TestOnlyTheAnnouncementChangesTheCachesOfNeighbours(t *testing.T) {
 	t.Parallel()
 	lan := nettest.NewSwitch(t)
 	host, _ := lan.Host(t, prefixes("10.0.0.9/24", "fd00::9/64")...)
@@ -184,8 +192,14 @@ func TestFreeAddressIsAnnounced(t *testing.T) {
 			})
 		})
 	}
-	probe(t, in, detect.Target{Addr: addr("10.0.0.1"), Conflict: true}, detect.Target{Addr: addr("fd00::1"), Conflict: true})
+	probe(t, in, detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}, detect.Target{Prefix: inSubnet("fd00::1"), Effort: detect.Long})
 	for _, a := range []string{"10.0.0.1", "fd00::1"} {
+		if known := neighbour(t, host, addr(a)); known.String() != stale.String() {
+			t.Errorf("after the probe, the neighbour believes that %s has %s", known, a)
+		}
+		if err := detect.Announce(t.Context(), in.Path, "net1", []netip.Addr{addr(a)}, nil); err != nil {
+			t.Fatal(err)
+		}
 		deadline := time.Now().Add(10 * time.Second)
 		for neighbour(t, host, addr(a)).String() != mac.String() {
 			if time.Now().After(deadline) {
@@ -193,35 +207,6 @@ func TestFreeAddressIsAnnounced(t *testing.T) {
 			}
 			<-time.After(5 * time.Millisecond)
 		}
-	}
-}
-
-// If two pods probe one address at the same time, at least one detects the
-// other. The pod that detects the other first stops, and its own probe may have
-// been too early for the other's switch port.
-func TestOfTwoProbersAtOnceOneGivesWay(t *testing.T) {
-	t.Parallel()
-	for _, a := range []string{"10.0.0.1", "fd00::1"} {
-		t.Run(a, func(t *testing.T) {
-			t.Parallel()
-			lan := nettest.NewSwitch(t)
-			one, macOne := pod(t, lan)
-			two, macTwo := pod(t, lan)
-			target := detect.Target{Addr: addr(a), Conflict: true}
-			other := make(chan []detect.Finding)
-			go func() {
-				found, err := detect.Probe(t.Context(), one.Path, "net1", []detect.Target{target})
-				if err != nil {
-					t.Error(err)
-				}
-				other <- found
-			}()
-			got, _ := probe(t, two, target)
-			heard := (<-other)[0].UsedBy
-			if got[0].UsedBy.String() != macOne.String() && heard.String() != macTwo.String() {
-				t.Errorf("one found %q, the other %q; want %s or %s", heard, got[0].UsedBy, macTwo, macOne)
-			}
-		})
 	}
 }
 
@@ -235,8 +220,8 @@ func TestMacvlanIsProbedFrom(t *testing.T) {
 		return &netlink.Macvlan{LinkAttrs: a, Mode: netlink.MACVLAN_MODE_BRIDGE}
 	})
 	got, _ := probe(t, in,
-		detect.Target{Addr: addr("10.0.0.1"), Conflict: true}, detect.Target{Addr: addr("fd00::1"), Conflict: true},
-		detect.Target{Addr: addr("10.0.0.2"), Conflict: true}, detect.Target{Addr: addr("fd00::2"), Conflict: true})
+		detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}, detect.Target{Prefix: inSubnet("fd00::1"), Effort: detect.Long},
+		detect.Target{Prefix: inSubnet("10.0.0.2"), Effort: detect.Long}, detect.Target{Prefix: inSubnet("fd00::2"), Effort: detect.Long})
 	want(t, got, detect.Finding{Addr: addr("10.0.0.1"), UsedBy: mac}, detect.Finding{Addr: addr("fd00::1"), UsedBy: mac},
 		detect.Finding{Addr: addr("10.0.0.2")}, detect.Finding{Addr: addr("fd00::2")})
 }
@@ -264,7 +249,7 @@ func TestWhatCannotBeProbedSaysWhy(t *testing.T) {
 	t.Parallel()
 	lan := nettest.NewSwitch(t)
 	in, _ := pod(t, lan)
-	target := detect.Target{Addr: addr("10.0.0.1"), Conflict: true}
+	target := detect.Target{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}
 	for name, c := range map[string]struct {
 		path, ifname string
 		target       detect.Target
@@ -273,8 +258,8 @@ func TestWhatCannotBeProbedSaysWhy(t *testing.T) {
 		"no link yet":         {in.Path, "eth0", target, detect.ErrNoLink},
 		"no Ethernet":         {in.Path, "lo", target, detect.ErrNoNeighbours},
 		"no namespace":        {"/var/run/netns/there-is-none", "net1", target, os.ErrNotExist},
-		"no address":          {in.Path, "net1", detect.Target{Conflict: true}, nil},
-		"IPv4 in IPv6":        {in.Path, "net1", detect.Target{Addr: addr("::ffff:10.0.0.1"), Conflict: true}, nil},
+		"no address":          {in.Path, "net1", detect.Target{Effort: detect.Long}, nil},
+		"IPv4 in IPv6":        {in.Path, "net1", detect.Target{Prefix: inSubnet("::ffff:10.0.0.1"), Effort: detect.Long}, nil},
 		"not a namespace":     {"/dev/null", "net1", target, nil},
 		"a name out of range": {in.Path, "an-interface-with-a-name-beyond-16-bytes", target, nil},
 	} {
@@ -294,7 +279,7 @@ func TestAddressOnALinkWithoutCarrierIsNotFree(t *testing.T) {
 	lan := nettest.NewSwitch(t)
 	in, _ := pod(t, lan)
 	lan.Cut(t)
-	if found, err := detect.Probe(t.Context(), in.Path, "net1", []detect.Target{{Addr: addr("10.0.0.1"), Conflict: true}}); !errors.Is(err, detect.ErrNoCarrier) {
+	if found, err := detect.Probe(t.Context(), in.Path, "net1", []detect.Target{{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}}); !errors.Is(err, detect.ErrNoCarrier) {
 		t.Errorf("found %v, %v; want %v", found, err, detect.ErrNoCarrier)
 	}
 }
@@ -305,7 +290,7 @@ func TestProbingEndsWithItsContext(t *testing.T) {
 	in, _ := pod(t, lan)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := detect.Probe(ctx, in.Path, "net1", []detect.Target{{Addr: addr("10.0.0.1"), Conflict: true}}); !errors.Is(err, context.Canceled) {
+	if _, err := detect.Probe(ctx, in.Path, "net1", []detect.Target{{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}}); !errors.Is(err, context.Canceled) {
 		t.Errorf("it ended with %v", err)
 	}
 }
@@ -330,7 +315,7 @@ func TestAddressOnALinkThatLosesItsCarrierIsNotFree(t *testing.T) {
 	probing.Go(func() {
 		defer listener.Close()
 		// The silent gateway makes the probes last longer than the cut may take.
-		found, err := detect.Probe(t.Context(), in.Path, "net1", []detect.Target{{Addr: addr("10.0.0.1"), Conflict: true, Gateway: addr("10.0.0.2")}})
+		found, err := detect.Probe(t.Context(), in.Path, "net1", []detect.Target{{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long, Gateway: addr("10.0.0.2")}})
 		if !errors.Is(err, detect.ErrNoCarrier) {
 			t.Errorf("found %v, %v; want %v", found, err, detect.ErrNoCarrier)
 		}

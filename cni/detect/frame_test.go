@@ -1,12 +1,12 @@
 package detect
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"testing"
 )
 
-func own() net.HardwareAddr      { return net.HardwareAddr{2, 0, 0, 0, 0, 1} }
 func stranger() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, 2} }
 
 // frames returns the frames that the protocol of the address sends, by name.
@@ -36,31 +36,36 @@ func TestFramesOfOthersAreTakenForWhatTheyAre(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		theirs, mine := frames(t, stranger(), addr, gateway), frames(t, own(), addr, gateway)
-		elsewhere := frames(t, stranger(), gateway, addr)
+		theirs := frames(t, stranger(), addr, gateway)
 		for _, w := range []struct {
-			what  string
-			frame ethernetFrame
-			from  net.HardwareAddr
-			want  net.HardwareAddr
+			what   string
+			frame  ethernetFrame
+			claims bool
 		}{
-			{"a stranger's announcement", theirs["announcement"], stranger(), stranger()},
-			{"a stranger's probe", theirs["probe"], stranger(), stranger()},
-			{"one's own probe", mine["probe"], own(), nil},
-			{"an announcement of another address", elsewhere["announcement"], stranger(), nil},
-			{"a probe for another address", elsewhere["probe"], stranger(), nil},
-			{"a frame that is cut off", ethernetFrame{payload: theirs["announcement"].payload[:20]}, stranger(), nil},
-			{"nothing", ethernetFrame{}, stranger(), nil},
+			{"an announcement", theirs["announcement"], true},
+			{"a probe, as from a switch that tracks devices", theirs["probe"], false},
+			{"a frame that is cut off", ethernetFrame{payload: theirs["announcement"].payload[:20]}, false},
+			{"nothing", ethernetFrame{}, false},
 		} {
-			if got := p.conflictingMAC(w.frame.payload, w.from, own(), addr); got.String() != w.want.String() {
-				t.Errorf("%s by %s: %q claims it, want %q", c.addr, w.what, got, w.want)
+			got, claims := p.claimIn(w.frame.payload, stranger())
+			if claims != w.claims || claims && got != (claim{addr, [macLen]byte(stranger())}) {
+				t.Errorf("%s for %s claims %v: %t", w.what, addr, got, claims)
 			}
 		}
-		if got := p.resolvedMAC(elsewhere["announcement"].payload, stranger(), gateway); got.String() != stranger().String() {
-			t.Errorf("the gateway's own announcement is from %q", got)
-		}
-		if got := p.resolvedMAC(theirs["announcement"].payload, stranger(), gateway); got != nil {
-			t.Errorf("the gateway is %q by an announcement of %s", got, addr)
+	}
+}
+
+func TestDecoysAreFarFromTheAddressAndCanBeHosts(t *testing.T) {
+	for prefix, want := range map[string]string{
+		"10.6.0.9/24":  "[10.6.0.137 10.6.0.73 10.6.0.201]",
+		"10.6.0.64/24": "[10.6.0.192 10.6.0.128]",
+		"10.6.0.63/24": "[10.6.0.191 10.6.0.127]",
+		"10.6.0.9/23":  "[10.6.1.9 10.6.0.137 10.6.1.137]",
+		"10.6.0.9/32":  "[10.6.0.13 10.6.0.11]",
+		"fd00::9/64":   "[fd00::8000:0:0:9 fd00::4000:0:0:9 fd00::c000:0:0:9]",
+	} {
+		if got := fmt.Sprint(decoysFor(netip.MustParsePrefix(prefix))); got != want {
+			t.Errorf("the decoys for %s are %s, want %s", prefix, got, want)
 		}
 	}
 }
@@ -71,13 +76,12 @@ func TestAdvertisementFromAnotherLinkIsNotBelieved(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1")
 	f := frames(t, stranger(), addr, addr)["announcement"]
 	f.payload[7]-- // hop limit
-	if got := (ndpProtocol{}).conflictingMAC(f.payload, stranger(), own(), addr); got != nil {
-		t.Errorf("%s claims the address from afar", got)
+	if got, claims := (ndpProtocol{}).claimIn(f.payload, stranger()); claims {
+		t.Errorf("%v is claimed from afar", got)
 	}
 }
 
-// FuzzFrames: no frame makes the plugin panic, and each detected machine has a
-// MAC address by which it can be found.
+// FuzzFrames: no frame makes the plugin panic, and each claim names an address.
 func FuzzFrames(f *testing.F) {
 	addrs := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 	for _, addr := range addrs {
@@ -91,10 +95,8 @@ func FuzzFrames(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, mac := range []net.HardwareAddr{p.conflictingMAC(payload, stranger(), own(), addr), p.resolvedMAC(payload, stranger(), addr)} {
-				if mac != nil && len(mac) != macLen {
-					t.Errorf("MAC address %q", mac)
-				}
+			if got, claims := p.claimIn(payload, stranger()); claims && !got.addr.IsValid() {
+				t.Errorf("the claim %v has no address", got)
 			}
 		}
 	})

@@ -23,11 +23,11 @@ const probeIn = "DETECT_PROBE_IN"
 // in the namespace of the node, in which plugins run.
 func TestIpvlanHearsThroughItsParent(t *testing.T) {
 	targets := []detect.Target{
-		{Addr: addr("10.0.0.1"), Conflict: true}, {Addr: addr("fd00::1"), Conflict: true},
-		{Addr: addr("10.0.0.2"), Conflict: true, Gateway: addr("10.0.0.1")},
-		{Addr: addr("fd00::2"), Conflict: true, Gateway: addr("fd00::1")},
-		{Addr: addr("10.0.0.3"), Conflict: true}, {Addr: addr("fd00::3"), Conflict: true},
-		{Addr: addr("10.0.0.4"), Gateway: addr("10.0.0.254")},
+		{Prefix: inSubnet("10.0.0.1"), Effort: detect.Long}, {Prefix: inSubnet("fd00::1"), Effort: detect.Long},
+		{Prefix: inSubnet("10.0.0.2"), Effort: detect.Long, Gateway: addr("10.0.0.1")},
+		{Prefix: inSubnet("fd00::2"), Effort: detect.Long, Gateway: addr("fd00::1")},
+		{Prefix: inSubnet("10.0.0.3"), Effort: detect.Long}, {Prefix: inSubnet("fd00::3"), Effort: detect.Long},
+		{Prefix: inSubnet("10.0.0.4"), Gateway: addr("10.0.0.254")},
 	}
 	if path := os.Getenv(probeIn); path != "" {
 		found, err := detect.Probe(t.Context(), path, "net1", targets)

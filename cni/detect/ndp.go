@@ -8,20 +8,35 @@ import (
 
 	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/ndp"
+	"golang.org/x/net/bpf"
 )
 
 // ndpProtocol resolves addresses by neighbour discovery (RFC 4861).
 type ndpProtocol struct{}
 
 const (
-	ipv6HeaderLen        = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
-	icmpv6ProtocolNumber = 58
+	ipv6HeaderLen              = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
+	nextHeaderOffset           = 6
+	icmpv6ProtocolNumber       = 58
+	neighbourAdvertisementType = 136
 	// ndpHopLimit is the hop limit with which every NDP message must arrive. The value proves that no router has
 	// forwarded the message (RFC 4861, section 7.1).
 	ndpHopLimit = 255
 )
 
 func (ndpProtocol) etherType() int { return int(ethernet.EtherTypeIPv6) }
+
+// filter passes only neighbour advertisements, so that the traffic of a running pod is not copied.
+func (ndpProtocol) filter() []bpf.Instruction {
+	return []bpf.Instruction{
+		bpf.LoadAbsolute{Off: nextHeaderOffset, Size: 1},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: icmpv6ProtocolNumber, SkipTrue: 3},
+		bpf.LoadAbsolute{Off: ipv6HeaderLen, Size: 1},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: neighbourAdvertisementType, SkipTrue: 1},
+		bpf.RetConstant{Val: maxFrameLen},
+		bpf.RetConstant{Val: 0},
+	}
+}
 
 // multicastGroups returns the all-nodes group. Replies to a probe go to that group, because the probe has no
 // source address (RFC 4861, section 7.2.4).
@@ -75,58 +90,34 @@ func (ndpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ether
 	}, addr, netip.IPv6LinkLocalAllNodes())
 }
 
-// conflictingMAC returns the sender's MAC address if the sender advertises addr, or is another host that
-// probes for addr (RFC 4862, section 5.4.3).
-func (ndpProtocol) conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
-	source, m := parseNDP(payload)
-	switch m := m.(type) {
-	case *ndp.NeighborAdvertisement:
-		return advertisedMAC(m, senderMAC, addr)
-	case *ndp.NeighborSolicitation:
-		if m.TargetAddress == addr && source.IsUnspecified() && senderMAC.String() != ownMAC.String() {
-			return senderMAC
-		}
-	}
-	return nil
-}
-
-func (ndpProtocol) resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
-	_, m := parseNDP(payload)
-	if m, ok := m.(*ndp.NeighborAdvertisement); ok {
-		return advertisedMAC(m, senderMAC, wanted)
-	}
-	return nil
-}
-
-// advertisedMAC returns the MAC address that the neighbour advertisement m gives for addr. If m has no
-// link-layer address option, the result is the sender's MAC address. The result is nil if m is about another
-// IP address.
-func advertisedMAC(m *ndp.NeighborAdvertisement, senderMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
-	if m.TargetAddress != addr {
-		return nil
+// claimIn returns the target of a neighbour advertisement. Without a link-layer address option, the target is at the
+// sender's MAC address.
+func (ndpProtocol) claimIn(payload []byte, senderMAC net.HardwareAddr) (claim, bool) {
+	m, ok := parseNDP(payload).(*ndp.NeighborAdvertisement)
+	if !ok || len(senderMAC) != macLen {
+		return claim{}, false
 	}
 	for _, o := range m.Options {
 		if o, ok := o.(*ndp.LinkLayerAddress); ok && o.Direction == ndp.Target && len(o.Addr) == macLen {
-			return o.Addr
+			return claim{m.TargetAddress, [macLen]byte(o.Addr)}, true
 		}
 	}
-	return senderMAC
+	return claim{m.TargetAddress, [macLen]byte(senderMAC)}, true
 }
 
 // parseNDP parses a message of neighbour discovery. It returns nil for other
 // packets and for invalid ones.
-func parseNDP(packet []byte) (source netip.Addr, m ndp.Message) {
-	if len(packet) < ipv6HeaderLen || packet[0]>>4 != 6 || packet[6] != icmpv6ProtocolNumber || packet[7] != ndpHopLimit {
-		return source, nil
+func parseNDP(packet []byte) ndp.Message {
+	if len(packet) < ipv6HeaderLen || packet[0]>>4 != 6 || packet[nextHeaderOffset] != icmpv6ProtocolNumber || packet[7] != ndpHopLimit {
+		return nil
 	}
 	end := ipv6HeaderLen + int(binary.BigEndian.Uint16(packet[4:]))
 	if end > len(packet) {
-		return source, nil
+		return nil
 	}
-	source = netip.AddrFrom16([16]byte(packet[8:24]))
 	m, err := ndp.ParseMessage(packet[ipv6HeaderLen:end])
 	if err != nil {
-		return source, nil
+		return nil
 	}
-	return source, m
+	return m
 }

@@ -136,8 +136,11 @@ func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResu
 	if answer.Machine {
 		prepare = silenceInterface
 	}
-	// IP conflict detection may have set the link up.
-	if err := errors.Join(netlink.LinkSetDown(link), prepare(link.Attrs())); err != nil {
+	// The probe has set the link up. It stays so if it is the pod's own, and keeps its MAC address.
+	if answer.Machine || mac != nil {
+		err = netlink.LinkSetDown(link)
+	}
+	if err := errors.Join(err, prepare(link.Attrs())); err != nil {
 		return err
 	}
 	if mac != nil {

@@ -586,7 +586,7 @@ func network(t *testing.T, s *server) {
 		if err != nil {
 			return err.Error()
 		}
-		want := `{"cniVersion":"0.3.1","name":"macvlan-late","plugins":[{"type":"macvlan","master":"ens192","mode":"bridge","mtu":0,"ipam":{"type":"spiderpool","announce":false}},` + networkCoordinator + `]}`
+		want := `{"cniVersion":"0.3.1","name":"macvlan-late","plugins":[{"type":"macvlan","master":"ens192","mode":"bridge","mtu":0,"ipam":{"type":"spiderpool","announce":false,"coordinator_is_next":true}},` + networkCoordinator + `]}`
 		owner := metav1.GetControllerOf(&nad)
 		if nad.Spec.Config != want || nad.Annotations["team"] != "net" || owner == nil || owner.UID != smc.UID || owner.Name != smc.Name {
 			return fmt.Sprintf("rendered %s, want config %s", raw, want)

@@ -56,6 +56,9 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry,
 		if err == nil {
 			return entries, nil
 		}
+		if a.retryQuarantined(ctx, x, err) {
+			continue
+		}
 		if err = w.awaitRemedy(ctx, x, err); err == nil {
 			continue
 		}

@@ -59,6 +59,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		}
 		a.leaseLoop.triggerIfLowOnAddresses(x.Request.Families)
 	}
+	a.withdrawer.makeWayFor(ctx, entries)
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
 	a.network.AfterCNIAdd(q)
 	return a.buildAddResponse(ctx, q, pod, entries)
@@ -81,8 +82,8 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 		}
 		result.Addresses = append(result.Addresses, cni.Address{
 			Prefix: d.Prefix, Gateway: d.Gateway, Pool: d.Pool,
-			ConflictDetection: a.config.EnableIPConflictDetection,
-			GatewayDetection:  a.config.EnableGatewayDetection && d.Gateway.IsValid(),
+			Probe: a.probeFor(&e), Needed: !e.Replaceable(),
+			GatewayDetection: a.config.EnableGatewayDetection && d.Gateway.IsValid(),
 		})
 		result.Routes = append(result.Routes, cniRoutesOfAddress(d)...)
 	}
@@ -92,6 +93,9 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
 	if pod == nil {
+		if result.Machine {
+			result.SkipProbes() // Only the pod shows whether the guest still runs on another node.
+		}
 		return result, nil
 	}
 	for _, f := range a.features {

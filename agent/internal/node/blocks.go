@@ -30,8 +30,9 @@ const blockResyncPeriod = 30 * time.Second
 // mu guards toReclaim, and is not held during any other call.
 type leaseWatcher struct {
 	*daemon.Daemon
-	lessee    *lease.Lessee
-	leaseLoop *leaseLoop
+	lessee *lease.Lessee
+	// changed is called when the lessee knows a new state of a block.
+	changed   func()
 	endpoints *endpoints.Writer
 	// selector selects the IPBlocks in which this node has leases, by a label that contains the node's UID.
 	selector string
@@ -76,7 +77,7 @@ func (b *leaseWatcher) watch(ctx context.Context) error {
 			if err != nil {
 				b.Log.Error("invalid IPBlock: its addresses are not used", "block", is.Name, "err", err)
 			}
-			b.leaseLoop.triggerReconcile()
+			b.changed()
 		},
 		func(was *v1alpha1.IPBlock) {
 			prefix, err := lease.ParseName(was.Name)
@@ -86,7 +87,7 @@ func (b *leaseWatcher) watch(ctx context.Context) error {
 			if err != nil && ctx.Err() == nil {
 				b.Log.Warn("read a block that the watch reports as gone", "block", was.Name, "err", err)
 			}
-			b.leaseLoop.triggerReconcile()
+			b.changed()
 		})
 }
 
@@ -131,7 +132,7 @@ func (b *leaseWatcher) resync(ctx context.Context) error {
 	for _, prefix := range b.lessee.Leasing() {
 		if _, seen := b.informer.Get(lease.Name(prefix)); !seen {
 			errs = append(errs, b.handleMissing(ctx, prefix))
-			b.leaseLoop.triggerReconcile()
+			b.changed()
 		}
 	}
 	return errors.Join(errs...)

@@ -29,6 +29,8 @@ type addition struct {
 	// inNoSandbox lists addresses that a rebuilt journal wrongly has on another interface of the pod.
 	inNoSandbox          []netip.Addr
 	surveyed, unsurveyed []*v2beta1.SpiderIPPool
+	// retriedQuarantined is set once [Agent.retryQuarantined] has ended a quarantine for this ADD.
+	retriedQuarantined bool
 	// lostByMove has the kept addresses that do not work on this node.
 	lostByMove lossReasonByAddress
 }

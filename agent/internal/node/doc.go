@@ -12,8 +12,8 @@
 //   - add.go handles ADD. acquire.go has its loop, candidates.go the order of the addresses that it tries, and match.go
 //     the kept ones. request.go builds the request to package lease, detail.go computes the gateway and routes of an
 //     address, and notices.go records warnings for the author of the pod.
-//   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
-//     the command "holdfast release".
+//   - del.go handles DEL, CHECK and GC, conflict.go chooses the probe and handles its findings, and release.go
+//     handles the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.
 //
 // pods.go, pools.go and blocks.go have the caches and their event handlers. agent.go creates the smaller ones.
@@ -29,6 +29,8 @@
 //   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
 //   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
 //   - leaks.go releases addresses whose DEL never came; netns.go and boot.go find out which sandboxes still exist.
+//   - superseded.go takes an address from the sandbox of a deleted pod when its successor gets it.
+//   - guard.go reports other holders of running pods' addresses.
 //   - ownnode.go checks the addresses and kernel settings of the node itself.
 //
 // Three components are packages beside this one: endpoints writes the SpiderEndpoints of the node's pods, history logs

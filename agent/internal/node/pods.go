@@ -62,6 +62,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 				a.leaks.recordPodDeletion(pod)
 			}
 			a.leaks.triggerLeakCheck()
+			a.withdrawer.trigger()
 			id := a.addressOwnerOfPod(pod)
 			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
 			if _, counted := a.config.Identities().OwnerKindListingPods(id.EndsWith); counted || id.IsVirtualMachine() {

@@ -38,7 +38,7 @@ func (a *Agent) socketHandler() http.Handler {
 		agent.WriteJSON(w, http.StatusOK, a.cniStatus())
 	})
 	mux.HandleFunc("GET "+cni.PathJournal, func(w http.ResponseWriter, _ *http.Request) {
-		agent.WriteJSON(w, http.StatusOK, inspect.Entries(a.lessee))
+		agent.WriteJSON(w, http.StatusOK, a.journalWithConflicts())
 	})
 	return mux
 }

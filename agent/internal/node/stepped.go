@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agent"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -40,6 +41,7 @@ type Surroundings struct {
 	Coordinators watch.Informer[*v2beta1.SpiderCoordinator]
 
 	FindInSandboxes func(context.Context, []netip.Addr) ([]netip.Addr, error)
+	WithdrawAddress func(context.Context, nodenet.Attachment) error
 	// Boot differs for each boot of the node.
 	Boot string
 }
@@ -50,6 +52,7 @@ func Step(a *Agent, s Surroundings) *Stepped {
 	a.pools.informer, a.pools.reservedIPs, a.coordinators = s.Pools, s.ReservedIPs, s.Coordinators
 	a.findInSandboxes, a.nodeAddresses = s.FindInSandboxes, func() []netip.Prefix { return nil }
 	a.netns.boot = s.Boot
+	a.withdrawAddress = s.WithdrawAddress
 	return &Stepped{Agent: a}
 }
 
@@ -86,16 +89,21 @@ func (s *Stepped) Beat(ctx context.Context) error {
 
 // These methods are the steps of the other loops.
 
-func (s *Stepped) ReconcileLeases(ctx context.Context) error { return s.leaseLoop.reconcile(ctx) }
-func (s *Stepped) FindLeaks(ctx context.Context) error       { return s.leaks.check(ctx) }
-func (s *Stepped) CheckDisk(ctx context.Context) error       { return s.disk.check(ctx) }
-func (s *Stepped) ResyncBlocks(ctx context.Context) error    { return s.resyncBlocks(ctx) }
-func (s *Stepped) LabelBlocks(ctx context.Context) error     { return s.network.UpdateBlockLabels(ctx) }
+func (s *Stepped) ReconcileLeases(ctx context.Context) error   { return s.leaseLoop.reconcile(ctx) }
+func (s *Stepped) FindLeaks(ctx context.Context) error         { return s.leaks.check(ctx) }
+func (s *Stepped) CheckDisk(ctx context.Context) error         { return s.disk.check(ctx) }
+func (s *Stepped) WithdrawAddresses(ctx context.Context) error { return s.withdrawer.check(ctx) }
+func (s *Stepped) ResyncBlocks(ctx context.Context) error      { return s.resyncBlocks(ctx) }
+func (s *Stepped) LabelBlocks(ctx context.Context) error       { return s.network.UpdateBlockLabels(ctx) }
 
 // These methods answer the requests on the socket.
 
 func (s *Stepped) Add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
 	return s.handleCNIAdd(ctx, q)
+}
+
+func (s *Stepped) Conflict(ctx context.Context, q *cni.ConflictRequest) (*cni.ConflictResult, error) {
+	return s.handleIPConflictReport(ctx, q)
 }
 
 func (s *Stepped) Del(ctx context.Context, q *cni.DelRequest) error {

@@ -35,6 +35,7 @@ func (n *NodeNetworkReconciler) reportProblems(ctx context.Context, reports <-ch
 	for {
 		select {
 		case r := <-reports:
+			n.Conflicts(r.Conflicts)
 			if reflect.DeepEqual(r, last) && time.Since(checked) < reachabilityCheckPeriod {
 				continue
 			}

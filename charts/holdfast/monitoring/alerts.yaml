@@ -189,7 +189,7 @@ groups:
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastnobodyelected
       - alert: HoldfastAddressConflict
         expr: >-
-          (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0)
+          (sum without (outcome) (increase(holdfast_ip_conflicts_total[15m])) > 0 or holdfast_addresses_in_conflict > 0)
           * on (job, instance) group_left (node) topk by (job, instance) (1, holdfast_node_info)
         labels: {severity: warning}
         annotations:

@@ -59,10 +59,10 @@ because some installers change the owner of these directories. */ -}}
 {{- end }}
 
 {{- /* The container that changes the network of the node (NET_ADMIN) and enters the network
-namespaces of its pods (SYS_ADMIN), and hears when addresses change there (NET_BROADCAST).
+namespaces of its pods (SYS_ADMIN), where it hears when addresses change (NET_BROADCAST) and sends probes (NET_RAW).
 Without Multus, it also maintains Holdfast's file in a CNI directory that another user may own. */ -}}
 {{- define "holdfast.networkSecurityContext" -}}
-{{ include "holdfast.securityContext" . | replace "drop: [ALL]" "drop: [ALL]\n  add: [NET_ADMIN, NET_BROADCAST, SYS_ADMIN]" | replace "NET_ADMIN" (include "holdfast.ownConf" . | empty | ternary "NET_ADMIN" "DAC_OVERRIDE, NET_ADMIN") }}
+{{ include "holdfast.securityContext" . | replace "drop: [ALL]" "drop: [ALL]\n  add: [NET_ADMIN, NET_BROADCAST, NET_RAW, SYS_ADMIN]" | replace "NET_ADMIN" (include "holdfast.ownConf" . | empty | ternary "NET_ADMIN" "DAC_OVERRIDE, NET_ADMIN") }}
 {{- end }}
 
 {{- /* The configuration list of `cni`, as JSON. */ -}}
@@ -84,6 +84,7 @@ Without Multus, it also maintains Holdfast's file in a CNI directory that anothe
 {{- $coordinator := dict "type" "coordinator" "capabilities" (dict "portMappings" true) -}}
 {{- with $ipam.ipam_unix_socket_path }}{{ $_ := set $coordinator "ipam_unix_socket_path" . }}{{ end -}}
 {{- $_ := set $ipam "announce" false -}}
+{{- $_ := set $ipam "coordinator_is_next" true -}}
 {{- $plugins = append $plugins $coordinator -}}
 {{- end -}}
 {{- $plugins = concat $plugins .Values.cni.extraPlugins -}}

@@ -5,7 +5,6 @@ package announce
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"iter"
 	"net/netip"
 	"slices"
@@ -33,10 +32,8 @@ func Addresses(ctx context.Context, args *skel.CmdArgs, own []netip.Addr, result
 	}
 	neighbours := append(routersOf(result, args.IfName), misinformed...)
 	err := detect.Announce(ctx, args.Netns, args.IfName, own, neighbours[:min(len(neighbours), maxNeighboursAsked)])
-	for _, harmless := range []error{fs.ErrNotExist, detect.ErrNoLink, detect.ErrNoNeighbours, detect.ErrNoCarrier} {
-		if errors.Is(err, harmless) {
-			return nil
-		}
+	if detect.IsOffLink(err) {
+		return nil
 	}
 	return err
 }

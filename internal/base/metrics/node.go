@@ -32,6 +32,8 @@ type Node struct {
 	// is 1 if the agent found leases but no journal when it started. The agent sets both.
 	Leftover     prometheus.Gauge
 	JournalsLost prometheus.Counter
+	// AddressesInConflict counts the addresses of running pods that another host has too.
+	AddressesInConflict prometheus.Gauge
 	// Refusals are the pods that do not start, because the agent refuses their requests.
 	Refusals *Refusals
 }
@@ -54,10 +56,13 @@ func NewNode(registry prometheus.Registerer) *Node {
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 17),
 		}),
 		conflicts: newCounterVec("holdfast_ip_conflicts_total",
-			"Addresses found in use by external hosts, by outcome: set_aside if the pod gets another address, kept if the pod waits for its own.", "outcome"),
+			"Addresses found in use by external hosts, by outcome: set_aside if the pod gets another address, kept if the pod waits for its own, running if the pod had started.", "outcome"),
 		releasedByReason: map[string]prometheus.Counter{},
 		Leftover: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_leftover_addresses", Help: "Addresses still assigned to pods that are gone or have finished.",
+		}),
+		AddressesInConflict: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "holdfast_addresses_in_conflict", Help: "Addresses of running pods for which an external host answers too.",
 		}),
 		JournalsLost: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "holdfast_journal_lost_total", Help: "1 if the agent found leases and no journal when it started.",
@@ -69,7 +74,7 @@ func NewNode(registry prometheus.Registerer) *Node {
 		}),
 	}
 	// These series start at zero, so that Prometheus sees their first increment as an increase.
-	for _, outcome := range []string{conflictOutcomeKept, conflictOutcomeSetAside} {
+	for _, outcome := range []string{ConflictKept, ConflictSetAside, ConflictWhileRunning} {
 		m.conflicts.WithLabelValues(outcome)
 	}
 	m.requests.WithLabelValues("add", "exhausted")
@@ -78,7 +83,7 @@ func NewNode(registry prometheus.Registerer) *Node {
 		m.releasedByReason[reason] = prometheus.NewCounter(releasedAddressesOpts(reason))
 		registry.MustRegister(m.releasedByReason[reason])
 	}
-	registry.MustRegister(m.requests, m.duration, m.assignment, m.conflicts, m.Leftover, m.JournalsLost, m.journalSync, m.Refusals)
+	registry.MustRegister(m.requests, m.duration, m.assignment, m.conflicts, m.AddressesInConflict, m.Leftover, m.JournalsLost, m.journalSync, m.Refusals)
 	return m
 }
 
@@ -100,17 +105,13 @@ func (m *Node) ObserveCNIRequest(path string, err error, took time.Duration) {
 
 // These are the values of the label "outcome" of holdfast_ip_conflicts_total.
 const (
-	conflictOutcomeKept     = "kept"
-	conflictOutcomeSetAside = "set_aside"
+	ConflictKept         = "kept"
+	ConflictSetAside     = "set_aside"
+	ConflictWhileRunning = "running"
 )
 
-// CountAddressConflicts counts n addresses that external hosts were found to use. podGetsOtherAddress is
-// false if the pod waits for the conflicting address instead of getting another.
-func (m *Node) CountAddressConflicts(podGetsOtherAddress bool, n int) {
-	outcome := conflictOutcomeKept
-	if podGetsOtherAddress {
-		outcome = conflictOutcomeSetAside
-	}
+// CountAddressConflicts counts n addresses that external hosts were found to use.
+func (m *Node) CountAddressConflicts(outcome string, n int) {
 	m.conflicts.WithLabelValues(outcome).Add(float64(n))
 }
 

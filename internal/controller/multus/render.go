@@ -236,6 +236,9 @@ type ipamConf struct {
 	MatchMasterSubnet bool     `json:"match_master_subnet,omitempty"`
 	// Announce is false if the coordinator announces the addresses, and otherwise nil.
 	Announce *bool `json:"announce,omitempty"`
+	// CoordinatorIsNext lets the probe for other holders of an address overlap with the plugins. A plugin in between
+	// might announce the address, or empty the table in which the kernel notes an answer.
+	CoordinatorIsNext bool `json:"coordinator_is_next,omitempty"`
 }
 
 // buildIPAMConf returns the ipam section of a plugin's configuration. It returns nil, which omits the
@@ -248,6 +251,7 @@ func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) 
 	// The mode that turns the coordinator off is spelled "disable" or "disabled".
 	if hasCoordinator(spec) && !strings.HasPrefix(buildCoordinatorConf(spec.Coordinator).Mode, "disable") {
 		conf.Announce = new(false)
+		conf.CoordinatorIsNext = spec.CNIType == v2beta1.CNITypeMacvlan && len(spec.ChainCNIJSONData) == 0
 	}
 	if pools != nil {
 		conf.DefaultIPv4Pools, conf.DefaultIPv6Pools = pools.IPv4, pools.IPv6

@@ -62,6 +62,7 @@ func (s *Snapshot) consistencyRules() []consistencyRule {
 	return []consistencyRule{
 		{"one address, one pod", true, checkOnePodPerAddress, true, "delete all of these pods but one: the others get addresses of their own"},
 		{"no pod has a host's address", true, checkNoPodHasAddressOfHost, true, "delete each of these pods, after kubectl holdfast renumber if it keeps the address"},
+		{"one address, one holder on the wire", false, checkNoHostAnswersForAPod, true, "remove the address from that host. Or reserve it and delete the pod, after kubectl holdfast renumber if it keeps the address"},
 		{"one address, one lessee", true, checkBlocksAreValid, true, undoManualEdit},
 		{RuleAllRecordsReadable, false, checkAllRecordsReadable, true, "see why it does not answer, and check again"},
 		{"one address, one assignment", false, checkOneAssignmentPerAddress, true, recreatePod},

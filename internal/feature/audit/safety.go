@@ -105,6 +105,17 @@ func checkNoPodHasAddressOfHost(v *indexedSnapshot, report reportViolationFunc) 
 	}
 }
 
+// checkNoHostAnswersForAPod reports the other holders that the nodes have found on the wire.
+func checkNoHostAnswersForAPod(v *indexedSnapshot, report reportViolationFunc) {
+	for _, n := range v.Hosts {
+		for e := range n.assignedJournalEntries {
+			if e.UsedBy != "" {
+				report("%s/%s has %s on %s, and a host with MAC address %s answers for it too", e.Namespace, e.PodName(), e.Addr, e.Owner.Interface, e.UsedBy)
+			}
+		}
+	}
+}
+
 // checkBlocksAreValid reports a block that leases or pins an address twice, or has one that lies outside.
 func checkBlocksAreValid(v *indexedSnapshot, report reportViolationFunc) {
 	for name, b := range v.InvalidBlocks {

@@ -34,8 +34,10 @@ type Config struct {
 	StatefulSetPoolChange string `json:"statefulSetPoolChange"`
 	// ClusterNetwork is the default network, as namespace/name, for pods that name no network.
 	ClusterNetwork string `json:"clusterNetwork"`
-	// EnableIPConflictDetection makes the plugin probe whether an external host uses an address before a pod
-	// gets it. EnableGatewayDetection makes the plugin probe whether the gateway answers.
+	// ProbeAddresses makes the plugin and the container node-network look for external hosts that use a pod's address.
+	ProbeAddresses bool `json:"probeAddresses"`
+	// EnableIPConflictDetection makes each pod wait for the long probe, also without ProbeAddresses.
+	// EnableGatewayDetection makes the plugin probe whether the gateway answers.
 	EnableIPConflictDetection bool `json:"enableIPConflictDetection"`
 	EnableGatewayDetection    bool `json:"enableGatewayDetection"`
 	// EnableLinkDetection makes the plugin refuse a pod while the parent interface on the node is down or has
@@ -116,6 +118,7 @@ const minConflictQuarantine = time.Minute
 func DefaultConfig() Config {
 	return Config{
 		EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, EnableKubevirtStaticIP: true,
+		ProbeAddresses:        true,
 		EnableLinkDetection:   true,
 		StatefulSetPoolChange: PoolChangeKeepsAddress,
 		ConflictRest:          Duration{10 * time.Minute},

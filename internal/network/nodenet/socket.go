@@ -53,20 +53,34 @@ func (c *Client) Send(ctx context.Context, change DesiredStateChange) (report Pr
 // Close ends the connection. The node's network keeps the state that was last sent.
 func (c *Client) Close() { _ = c.conn.Close() }
 
-// FindAddresses returns those of the addresses that an interface in one of the node's sandboxes has.
-func FindAddresses(ctx context.Context, path string, addrs []netip.Addr) ([]netip.Addr, error) {
+// ask sends one message on a connection of its own.
+func ask(ctx context.Context, path string, change DesiredStateChange) (ProblemReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	client, err := Dial(ctx, path)
 	if err != nil {
-		return nil, err
+		return ProblemReport{}, err
 	}
 	defer client.Close()
-	report, err := client.Send(ctx, DesiredStateChange{Find: addrs})
+	return client.Send(ctx, change)
+}
+
+// FindAddresses returns those of the addresses that an interface in one of the node's sandboxes has.
+func FindAddresses(ctx context.Context, path string, addrs []netip.Addr) ([]netip.Addr, error) {
+	report, err := ask(ctx, path, DesiredStateChange{Find: addrs})
 	if err == nil && report.Found == nil {
 		err = fmt.Errorf("the container of the node's network has not searched the sandboxes: %q", report.Problems)
 	}
 	return report.Found, err
+}
+
+// WithdrawAddress takes an address from a sandbox, and returns when the sandbox no longer answers for it.
+func WithdrawAddress(ctx context.Context, path string, from Attachment) error {
+	report, err := ask(ctx, path, DesiredStateChange{Withdraw: &from})
+	if err == nil && len(report.Problems) > 0 {
+		err = errors.New(report.Problems[0])
+	}
+	return err
 }
 
 // Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It makes one

@@ -71,7 +71,7 @@ func (m *twoClusters) start(n *node, pod cni.Pod) error {
 	}
 	prefix := result.Addresses[0].Prefix
 	netns, _ := m.bridge.Host(m)
-	found, err := detect.Probe(m.Context(), netns.Path, "eth0", []detect.Target{{Addr: prefix.Addr(), Conflict: true}})
+	found, err := detect.Probe(m.Context(), netns.Path, "eth0", []detect.Target{{Prefix: prefix, Effort: detect.Long}})
 	n.must(err)
 	if found[0].UsedBy != nil {
 		m.twice = append(m.twice, prefix.Addr().String())

@@ -34,6 +34,9 @@ const (
 	// have been recreated.
 	ipamClaimRetryPause   = 2 * time.Second
 	ipamClaimResyncPeriod = 10 * time.Minute
+	// probeTime is how long the plugin may take to report a conflict. A new address gets into the status only then,
+	// because it cannot be replaced there.
+	probeTime = time.Second
 	// concurrentIPAMClaimReads limits the memory of many small pods that name one large IPAMClaim.
 	concurrentIPAMClaimReads = 8
 )
@@ -58,8 +61,12 @@ func (f *Feature) withTrackedIPAMClaim(pod *selection.Pod, ifname string, change
 
 // recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim.
 func (f *Feature) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
+	f.recordAddResultAfter(0, pod, ifname, addErr)
+}
+
+func (f *Feature) recordAddResultAfter(delay time.Duration, pod *selection.Pod, ifname string, addErr error) {
 	if len(pod.IPAMClaims) > 0 {
-		f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
+		f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr, nextWrite: f.Now().Add(delay)} })
 		clock.Wake(f.wake)
 	}
 }
@@ -163,8 +170,10 @@ func (f *Feature) WriteDueStatuses(ctx context.Context) time.Duration {
 			if err := f.writeStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
 				f.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
 				f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
-				pause = ipamClaimRetryPause
+				pause = min(pause, ipamClaimRetryPause)
+				continue
 			}
+			f.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { pause = min(pause, s.nextWrite.Sub(f.Now())) })
 		}
 	}
 	return pause

@@ -89,17 +89,19 @@ func (x *guest) Choose(ctx context.Context) error {
 	return nil
 }
 
-func (x *guest) Report(_ []lease.Entry, err error) {
-	x.feature.recordAddResult(x.Pod, x.CNI.Interface, err)
+func (x *guest) Report(entries []lease.Entry, err error) {
+	var delay time.Duration
+	if slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Origin == lease.OriginPicked }) {
+		delay = probeTime
+	}
+	x.feature.recordAddResultAfter(delay, x.Pod, x.CNI.Interface, err)
 }
 
 // Amend says whether the interface belongs to a guest. One that a migrating guest already uses gets no address probes:
 // they would find the guest itself, or draw its traffic to this node.
 func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry, result *cni.AddResult) (err error) {
 	if f.mayGuestUseAddressesElsewhere(pod, entries) {
-		for i := range result.Addresses {
-			result.Addresses[i].ConflictDetection, result.Addresses[i].GatewayDetection = false, false
-		}
+		result.SkipProbes()
 	}
 	result.Machine, err = f.isInterfacePassedToMachine(ctx, pod, q)
 	return err
