@@ -166,7 +166,7 @@ func newAgent(t *testing.T, status int, answer string) *agent {
 }
 
 // newAgentFunc returns an agent that answers with a handler.
-func newAgentFunc(t *testing.T, answer http.HandlerFunc) *agent {
+func newAgentFunc(t testing.TB, answer http.HandlerFunc) *agent {
 	t.Helper()
 	a := &agent{socket: socketPath(t)}
 	a.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -184,7 +184,7 @@ func newAgentFunc(t *testing.T, answer http.HandlerFunc) *agent {
 }
 
 // serve serves the listener until the test ends.
-func (a *agent) serve(t *testing.T, listener net.Listener) {
+func (a *agent) serve(t testing.TB, listener net.Listener) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		if err := a.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -223,7 +223,7 @@ func sameJSON(a, b string) bool {
 }
 
 // socketPath returns a path short enough for a socket's address (108 bytes).
-func socketPath(t *testing.T) string {
+func socketPath(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "hf")
 	if err != nil {
@@ -233,7 +233,7 @@ func socketPath(t *testing.T) string {
 	return filepath.Join(dir, "a.sock")
 }
 
-func listen(t *testing.T, socket string) net.Listener {
+func listen(t testing.TB, socket string) net.Listener {
 	t.Helper()
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
