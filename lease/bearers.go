@@ -12,8 +12,8 @@ import (
 // The pods of a virtual machine have names of their own, and two of them use its address during a migration.
 // Only the later pod is protected by a lease and a journal. Labels and owner references do not prove which
 // other pods use the address, because a tenant can change them. So the pin records each pod before the pod's
-// ADD is answered. An agent of an earlier release drops that record when it writes the block. The collector then
-// keeps the pin for all pods with KubeVirt's label, until each agent has recorded its pods again.
+// ADD is answered. A pin that an earlier release has stored may lack that record. The collector then
+// keeps it for all pods with KubeVirt's label, until each agent has recorded its pods again.
 
 // Bearer is a pod that is recorded in a pin because it may use the pinned address, such as a virtual
 // machine's pod. The pod is in the namespace that the pin names.
@@ -26,7 +26,7 @@ type Bearers string
 
 const (
 	// incompletePodListMarker is the first element of a pin's list of pods if that list may be incomplete. This
-	// happens after an agent of an earlier release has written the block, or the pin was recreated.
+	// is so for a pin that was recreated, or stored without a list.
 	incompletePodListMarker = "?"
 	// maxPodsPerPin is how many pods may use one address at the same time.
 	maxPodsPerPin = 4

@@ -75,7 +75,7 @@ type Entry struct {
 	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
 	// yet.
 	Ahead bool `json:"ahead,omitempty"`
-	// Evicted is set if [Lessee.Evict] or [Lessee.SetAside] has given the address up. An earlier release ignores it, and retains the address again.
+	// Evicted is set if [Lessee.Evict] or [Lessee.SetAside] has given the address up.
 	Evicted bool `json:"evicted,omitempty"`
 	// Unsearched is set for a Cooling address that a sandbox may have which the journal does not know. It cools down
 	// until [Lessee.Search] has not found it.
