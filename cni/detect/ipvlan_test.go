@@ -59,6 +59,36 @@ func TestIpvlanHearsThroughItsParent(t *testing.T) {
 		detect.Finding{Addr: addr("10.0.0.4"), NoGateway: true})
 }
 
+func TestRunningIpvlanPodFindsAnotherHostAndNotItself(t *testing.T) {
+	own := prefixes("10.0.0.1/24", "fd00::1/64", "10.0.0.2/24", "fd00::2/64")
+	if path := os.Getenv(probeIn); path != "" {
+		var found []detect.Finding
+		for _, prefix := range own {
+			mac, err := detect.ProbeRunning(t.Context(), path, "net1", prefix)
+			if err != nil {
+				t.Fatal(err)
+			}
+			found = append(found, detect.Finding{Addr: prefix.Addr(), UsedBy: mac})
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(found); err != nil {
+			t.Fatal(err)
+		}
+		os.Exit(0)
+	}
+	lan := nettest.NewSwitch(t)
+	_, mac := lan.Host(t, own[:2]...)
+	node, _ := lan.Host(t)
+	needIpvlan(t, node)
+	in := nettest.New(t)
+	child(t, node, in, func(a netlink.LinkAttrs) netlink.Link {
+		return &netlink.IPVlan{LinkAttrs: a, Mode: netlink.IPVLAN_MODE_L2}
+	})
+	in.Up(t, "net1", own...)
+	want(t, probeFrom(t, node, in),
+		detect.Finding{Addr: addr("10.0.0.1"), UsedBy: mac}, detect.Finding{Addr: addr("fd00::1"), UsedBy: mac},
+		detect.Finding{Addr: addr("10.0.0.2")}, detect.Finding{Addr: addr("fd00::2")})
+}
+
 // needIpvlan skips the test if the kernel has no ipvlan.
 func needIpvlan(t *testing.T, node *nettest.Namespace) {
 	t.Helper()
