@@ -353,6 +353,7 @@ func (h *sim) beat(n *simNode) {
 }
 
 func (h *sim) upkeep(n *simNode) {
+	h.checkDisk(n)
 	if n.agent != nil && n.agent.started {
 		h.alone(n, "upkeep", func(ctx context.Context, a *simAgent) error { return a.ReconcileLeases(ctx) }, nil)
 	}

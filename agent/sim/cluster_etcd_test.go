@@ -346,6 +346,9 @@ func (n *simNode) hasNoticedRestore() bool { return n.agent != nil && n.agent.re
 // recover lets all agents replay their journals, and waits until new assignments may begin. An agent that
 // knows of more lost history than the first one announces the restore again, and all start once more.
 func (h *sim) recover() {
+	for _, n := range h.nodes {
+		h.emptyDisk(n) // The end of all faults begins here.
+	}
 	for minutes := 0; h.isRecovering() || slices.ContainsFunc(h.nodes, (*simNode).hasNoticedRestore); minutes++ {
 		if minutes > 10 {
 			for _, n := range h.nodes {

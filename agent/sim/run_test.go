@@ -248,7 +248,7 @@ func (h *sim) drawMoods() {
 		h.rate = oneOf(h, 10, 25)
 	}
 	h.drawFeatures()
-	h.acts = slices.Concat(h.actions(), h.everydayActions(), h.featureActions())
+	h.acts = slices.Concat(h.actions(), h.diskActions(), h.everydayActions(), h.featureActions())
 	for _, a := range h.acts {
 		h.moods[a.name] = []int{0, 0, 1, 1, 3}[h.random.IntN(5)]
 		if a.featured {

@@ -10,6 +10,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+func (h *sim) diskActions() []simAction {
+	return []simAction{
+		{name: "disk full", weight: 4, fault: true, do: func() { h.fillDisk(h.node()) }},
+		{name: "disk has room", weight: 8, needed: true, do: func() { h.emptyDisk(h.node()) }},
+	}
+}
+
 // fillDisk lets a node's disk refuse every write until [sim.emptyDisk].
 func (h *sim) fillDisk(n *simNode) {
 	if !n.isFull.Swap(true) {
@@ -126,7 +133,6 @@ func TestScenarioOfAFullDisk(t *testing.T) {
 			h.expect(successor.uses(addr), "the successor starts")
 			h.restoreEtcdTo(snapshot)
 			h.crash(n)
-			h.emptyDisk(n)
 			h.recover()
 			h.agents()
 			h.lookAfterPods()
