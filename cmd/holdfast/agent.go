@@ -17,11 +17,23 @@ import (
 func journalCommand() *cli.Command {
 	return &cli.Command{
 		Name: "journal", Usage: "list the addresses that this node has assigned or keeps, with their pods",
-		Flags: []cli.Flag{socketFlag(), outputFlag()},
+		Flags: []cli.Flag{socketFlag(), outputFlag(), &cli.BoolFlag{Name: "status", Hidden: true}},
 		Action: withOutput(func(c *cli.Context, asJSON bool) error {
+			if c.Bool("status") {
+				return printStatus(c)
+			}
 			return inspect.Journal(c.Context, c.String("socket"), asJSON, time.Now(), os.Stdout)
 		}),
 	}
+}
+
+// printStatus prints why the agent is not ready, for `kubectl holdfast status`.
+func printStatus(c *cli.Context) error {
+	status, err := (&cni.Client{Socket: c.String("socket")}).Status(c.Context)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(c.App.Writer).Encode(status)
 }
 
 func metricsCommand() *cli.Command {

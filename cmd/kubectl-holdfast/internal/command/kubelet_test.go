@@ -111,6 +111,13 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	socket := strings.TrimPrefix(command[2], "--socket=")
 	switch command[1] {
 	case "journal":
+		if slices.Contains(command, "--status") {
+			status, err := (&cni.Client{Socket: socket}).Status(ctx)
+			if err != nil {
+				return err
+			}
+			return json.NewEncoder(out).Encode(status)
+		}
 		return inspect.Journal(ctx, socket, true, time.Now(), out)
 	case "history":
 		return inspect.History(ctx, socket, netip.MustParseAddr(command[len(command)-1]), true, out)

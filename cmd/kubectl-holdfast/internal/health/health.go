@@ -43,6 +43,8 @@ type Daemons struct {
 	// Leader is the pod that holds the controller's Lease, if HasSeenLease is set.
 	Leader       string
 	HasSeenLease bool
+	// Reasons has, by the name of its pod, why an agent says that it is not ready.
+	Reasons map[string]string
 }
 
 // Cluster is all that [Judge] needs.

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
@@ -40,6 +42,7 @@ func (r *Reader) ReadHealth(ctx context.Context) (*health.Cluster, error) {
 	_, errPods := r.chartPods(ctx, "", chartSelector)
 	markUnread(cmp.Or(r.explainAPIError("nodes", errNodes), r.explainAPIError("DaemonSets", errSets), r.explainAPIError("Holdfast's pods", errPods)),
 		health.Agent, health.Multus, health.Controller)
+	c.Reasons = r.askWhyNotReady(ctx, c.UnreadyAgents(AgentContainer))
 	c.Pods[health.Multus], err = r.multusPods(ctx)
 	markUnread(err, health.Multus)
 	c.Coordinators, err = r.coordinators(ctx)
@@ -47,6 +50,24 @@ func (r *Reader) ReadHealth(ctx context.Context) (*health.Cluster, error) {
 	c.Webhook, err = r.tryWebhook(ctx)
 	markUnread(err, health.Webhook)
 	return c, nil
+}
+
+// maxAgentsAskedForReason limits the work while a large cluster starts.
+const maxAgentsAskedForReason = 20
+
+// askWhyNotReady returns the reasons of the agents that answer, by the names of their pods.
+func (r *Reader) askWhyNotReady(ctx context.Context, agents []*corev1.Pod) map[string]string {
+	var mu sync.Mutex
+	reasons := map[string]string{}
+	r.forEachAgent(ctx, agents[:min(len(agents), maxAgentsAskedForReason)], func(ctx context.Context, agent *corev1.Pod) {
+		var status cni.Status
+		if r.askAgent(ctx, agent, AgentContainer, "status", &status, withSocket(agent, "journal", "--status")...) == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			reasons[agent.Name] = collapseWhitespace(status.Reason)
+		}
+	})
+	return reasons
 }
 
 // readDaemons returns as much as can be read of the nodes, the chart's pods and the leader. It reads no DaemonSets.
