@@ -163,21 +163,21 @@ func (l *addressRecordsLoader) loadExistingAddresses(ctx context.Context, worklo
 		for _, name := range n.podNamesOf(w) {
 			w.Existing[name] = n.byPodName[name]
 		}
-		n.noteProgress(w)
+		noteProgress(w, slices.DeleteFunc(slices.Clone(n.pods), func(pod *corev1.Pod) bool { _, isOwn := w.Existing[pod.Name]; return !isOwn }))
 	}
 	return nil
 }
 
-// noteProgress records the waiting pods of a workload, and whether an update is under way. One is if a waiting pod has
+// noteProgress records which of a workload's pods wait, and whether an update is under way. One is if a waiting pod has
 // another template than one that runs.
-func (n *namespaceAddresses) noteProgress(w *why.Workload) {
+func noteProgress(w *why.Workload, pods []*corev1.Pod) {
 	hashOf := func(pod *corev1.Pod) string {
 		return pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey] + pod.Labels[appsv1.ControllerRevisionHashLabelKey]
 	}
 	running := map[string]bool{}
-	for _, pod := range n.pods {
-		switch _, isOwn := w.Existing[pod.Name]; {
-		case !isOwn || pod.DeletionTimestamp != nil || cluster.HasTerminalPhase(pod):
+	for _, pod := range pods {
+		switch {
+		case pod.DeletionTimestamp != nil || cluster.HasTerminalPhase(pod):
 		case cluster.AwaitsAddress(pod):
 			w.Waiting = append(w.Waiting, pod)
 		default:

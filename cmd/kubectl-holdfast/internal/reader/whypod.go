@@ -47,6 +47,7 @@ func (r *Reader) ExplainPod(ctx context.Context, pod *corev1.Pod) (e *Explanatio
 	hasEnded := cluster.HasTerminalPhase(pod)
 	for i := range e.Interfaces {
 		a := &e.Interfaces[i]
+		a.IsUpdating = owner != nil && owner.IsUpdating
 		if err := r.checkAvailability(ctx, c, a); err != nil {
 			return nil, nil, err
 		}
@@ -74,7 +75,12 @@ func (r *Reader) readOwner(ctx context.Context, pod *corev1.Pod) *why.Workload {
 	if err != nil {
 		return nil
 	}
-	return files.Objects[0].Workload()
+	w := files.Objects[0].Workload()
+	if w.Selector != nil && (w.Kind == "Deployment" || w.Kind == "DaemonSet") {
+		siblings, _ := r.pods(ctx, pod.Namespace, "", metav1.FormatLabelSelector(w.Selector)) // Without them, no update is known.
+		noteProgress(w, siblings)
+	}
+	return w
 }
 
 // checkMasters gives an error to each interface that would get an address, and whose network's master is missing on one

@@ -24,6 +24,9 @@ func (c *PoolChoiceInputs) JudgeWorkload(ctx context.Context, w *Workload, expla
 		}
 	}
 	found = append(found, c.Facts(w.Pods[0]).JudgeWorkload(ctx, &judged)...)
+	if len(w.Waiting) > 0 && !w.IsUpdating { // These pods wait for something else.
+		found = slices.DeleteFunc(found, func(f forecast.Finding) bool { return f.Reason == forecast.UpdateHangs })
+	}
 	for _, f := range found {
 		for i := range explained {
 			a := &explained[i]

@@ -77,7 +77,7 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsB
 	for _, version := range []int64{4, 6} {
 		usable := a.UsablePools(pools, version)
 		if a.needsAddress(version) && len(usable) > 0 && !slices.ContainsFunc(usable, hasRoom) {
-			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
+			a.fail("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(pools, version))
 			return
 		}
 	}

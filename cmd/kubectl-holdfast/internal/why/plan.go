@@ -322,8 +322,9 @@ func (p *Plan) judgeDemands(left map[string]int64) {
 			row.Namespace, row.Pod, row.Name, row.Network, row.From = w.Namespace, w.Name, d.row.Name, d.row.Network, d.row.From
 			p.rows = append(p.rows, row)
 		}
+		d.row.IsUpdating = w.IsUpdating
 		row.fail("its IPv%d pools are exhausted: %s needs %d more and gets %d%s: %s",
-			d.ipVersion, w, d.count, d.count-missing, shared, d.row.adviceForFullPools(d.ipVersion))
+			d.ipVersion, w, d.count, d.count-missing, shared, d.row.adviceForFullPools(p.inputs.Pools, d.ipVersion))
 		for _, other := range p.rows { // If no address is left, the workload's first pod gets none either.
 			isSibling := other.workload == w && other.Name == row.Name && w.HasNamedPods() && !other.onlyIfFailed
 			if isSibling && missing == d.count && other.Error == "" && other.needsAddress(d.ipVersion) {

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
@@ -93,14 +95,38 @@ func (c *PoolChoiceInputs) addAutomaticPools(a *InterfacePoolChoice, pod *corev1
 	}
 }
 
-// adviceForFullPools tells a user how the interface can get more addresses of an IP version.
-func (a *InterfacePoolChoice) adviceForFullPools(ipVersion int64) string {
-	for _, p := range a.Automatic {
-		if p.IPVersion == ipVersion {
-			return p.AdviceIfFull()
+// adviceForFullPools tells a user how the interface can get more addresses of an IP version. It begins with the nodes
+// that are down and lease some.
+func (a *InterfacePoolChoice) adviceForFullPools(pools forecast.PoolsByName, ipVersion int64) (advice string) {
+	for _, name := range a.UsablePools(pools, ipVersion) {
+		if lost := leasesOfDownNodes(pools[name]); lost != "" {
+			advice += fmt.Sprintf("pool %s has %s. Otherwise ", name, lost)
 		}
 	}
-	return forecast.CureForFullPools(a.input.Decoded)
+	for _, p := range a.Automatic {
+		if p.IPVersion == ipVersion {
+			return advice + p.AdviceIfFull()
+		}
+	}
+	pod := a.input.Decoded
+	if !a.IsUpdating {
+		pod = &selection.Pod{} // The cure for any pod says nothing of its workload's updates.
+	}
+	return advice + forecast.CureForFullPools(pod)
+}
+
+// leasesOfDownNodes returns what the condition Scarce says about the nodes that are down and lease addresses of a pool, or
+// "". That is the one cause whose cure is a taint.
+func leasesOfDownNodes(pool *v2beta1.SpiderIPPool) string {
+	if c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce); c != nil {
+		_, causes, _ := strings.Cut(c.Message, v2beta1.ScarceBecause)
+		for cause := range strings.SplitSeq(causes, "; ") {
+			if strings.HasSuffix(cause, corev1.TaintNodeOutOfService) {
+				return cause
+			}
+		}
+	}
+	return ""
 }
 
 // needsNoPool reports whether a pod stands for an application that runs no pods, and therefore has no automatic pool.

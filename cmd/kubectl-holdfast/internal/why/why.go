@@ -85,6 +85,8 @@ type InterfacePoolChoice struct {
 	Has []ExplainedAddress `json:"has,omitempty"`
 	// Loses lists the addresses that are kept for the interface, and that its pod will not get.
 	Loses []ExplainedAddress `json:"loses,omitempty"`
+	// IsUpdating is set if an update of the pod's workload is under way.
+	IsUpdating bool `json:"-"`
 
 	// input is what an agent would decide from. It is nil if no agent would be asked.
 	input    *selection.Input
