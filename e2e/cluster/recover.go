@@ -12,6 +12,9 @@ func (c *Cluster) Recover(ctx context.Context) error {
 	if err := c.StartAPIServer(ctx); err != nil {
 		return err
 	}
+	if err := c.onEveryNode(ctx, repairJournalDisk); err != nil {
+		return err
+	}
 	if err := c.StartKubelets(ctx); err != nil {
 		return err
 	}
