@@ -125,8 +125,9 @@ func render(file string) ([]byte, error) {
 	err = t.ExecuteTemplate(&text, file, map[string]any{
 		"Release": map[string]any{"Namespace": Namespace},
 		"Values": map[string]any{
-			"multus":          map[string]any{"multusCNI": map[string]any{"install": true, "name": "holdfast-multus"}},
-			"spiderpoolAgent": map[string]any{"webhookPort": 1},
+			"multus":               map[string]any{"multusCNI": map[string]any{"install": true, "name": "holdfast-multus"}},
+			"spiderpoolAgent":      map[string]any{"webhookPort": 1},
+			"spiderpoolController": map[string]any{"podNodeAffinity": map[string]any{"enabled": true, "replacePods": true}},
 		},
 	})
 	return text.Bytes(), err
