@@ -88,7 +88,7 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 		s.field("node/"+node, `.metadata.labels.holdfast\.dev/node-number`, "")
 	}
 	// A router gets its ports by the table for switches.
-	s.shell(`docker run --detach --name holdfast-leaf --network none --cap-add NET_ADMIN --sysctl net.ipv4.ip_forward=1 holdfast-nginx sleep infinity
+	s.shell(`docker run --detach --name holdfast-leaf --network none --cap-add NET_ADMIN --sysctl net.ipv4.ip_forward=1 --sysctl net.ipv4.conf.all.arp_accept=1 holdfast-nginx sleep infinity
 		pid() { docker inspect --format '{{.State.Pid}}' "$1"; }
 		kubectl holdfast parts | tail -n +2 | while read -r pool number node _ gateway _; do
 			link=${pool/-/}
@@ -97,7 +97,13 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 		done`)
 	s.must(s.kubectl(strings.Replace(workers, "{name: rail-1, resourceClaimTemplateName: rail-1}", claims, 1), "apply", "-f", "-"))
 	pods := s.ready("worker", 2)
+	announced := s.shell("docker exec holdfast-leaf ip -4 neighbour") // No pod has sent a packet yet.
 	first := s.cardsReachEachOther()
+	for _, addr := range first["worker-0"] {
+		if !strings.Contains(announced, addr.String()+" ") {
+			t.Errorf("the router has not heard of %s:\n%s", addr, announced)
+		}
+	}
 	for command, want := range map[string]string{
 		"show " + first["worker-0"][0].String(): "worker-0", "why worker-0": first["worker-0"][7].String(), "check": "", "free rail-1": "65534",
 	} {
