@@ -126,7 +126,7 @@ func (v *indexedSnapshot) podOf(n *NetworkNamespace) *view.Pod {
 func (v *indexedSnapshot) withOnlyHoldfastAddresses(n *NetworkNamespace) *NetworkNamespace {
 	own := *n
 	own.Addresses = slices.DeleteFunc(slices.Clone(n.Addresses), func(a InterfaceAddress) bool {
-		if _, fromOtherIPAM := v.otherIPAMPins[a.Prefix.Addr()]; fromOtherIPAM || v.poolAwaitingSurvey(a.Prefix.Addr()) != "" {
+		if _, fromOtherIPAM := v.otherIPAMPins[a.Prefix.Addr()]; fromOtherIPAM || v.PoolAwaitingSurvey(a.Prefix.Addr()) != "" {
 			return true
 		}
 		return n.FromStatus && !v.isInPoolOrLeased(a.Prefix.Addr())

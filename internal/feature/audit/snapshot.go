@@ -99,7 +99,7 @@ func (s *Snapshot) SetHostsFromPodStatus() {
 			}
 		}
 		for _, a := range ns.Addresses {
-			if pool := s.poolAwaitingSurvey(a.Prefix.Addr()); pool != "" {
+			if pool := s.PoolAwaitingSurvey(a.Prefix.Addr()); pool != "" {
 				unsurveyed[pool] = true
 			}
 		}
@@ -117,22 +117,6 @@ func (s *Snapshot) SetHostsFromPodStatus() {
 	for _, n := range s.Nodes {
 		s.Hosts = append(s.Hosts, Host{Name: n.Name, UID: string(n.UID), Object: n, Namespaces: append([]NetworkNamespace{}, byNode[n.Name]...)})
 	}
-}
-
-// poolAwaitingSurvey returns the name of the pool whose survey has yet to record an address that is in use, or "". No pod
-// gets an address of that pool before.
-func (s *Snapshot) poolAwaitingSurvey(addr netip.Addr) string {
-	block := s.BlockOf(addr)
-	_, isLeased := block.LesseeOf(addr)
-	if _, isPinned := block.PinAt(addr); isLeased || isPinned {
-		return ""
-	}
-	for _, pool := range s.Pools {
-		if pool.Addresses.Contains(addr) && !survey.HasCurrentCondition(pool.Stored) {
-			return pool.Name
-		}
-	}
-	return ""
 }
 
 // ParseAgentSettings sets Sticky and OnlySticky from the agents' conf.yml.
