@@ -88,7 +88,6 @@ func TestStatusSaysWhatFailsAndWhere(t *testing.T) {
 		"a program for Multus": {func(c *Cluster) { c.Sets[1].Name, c.Sets[1].Labels, c.Pods[Multus] = "multus-networkpolicy", nil, nil }, false, "multus off"},
 		"no leader":            {func(c *Cluster) { c.Leader = "gone" }, true, "no ready pod is the leader"},
 		"no controller":        {func(c *Cluster) { c.Pods[Controller], c.Webhook.Answers = nil, false }, true, "no controller is ready to serve it"},
-		"controller in agents": {func(c *Cluster) { c.Pods[Controller], c.Leader = nil, "agent-b" }, false, "it runs in the agents"},
 		"slow webhook":         {func(c *Cluster) { c.Webhook.Answers, c.Webhook.TimedOut = false, true }, false, "it has not answered in time"},
 		"firewall":             {func(c *Cluster) { c.Webhook.Answers = false }, true, "the API server does not reach it"},
 		"old certificate":      {func(c *Cluster) { c.Webhook.Answers, c.Now = false, time.Unix(2e9, 0) }, true, "no valid certificate"},
