@@ -5,6 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 func TestTakeoverNeedsOnlyThePlugin(t *testing.T) {
@@ -34,6 +38,20 @@ func TestTakeoverNeedsOnlyThePlugin(t *testing.T) {
 	} {
 		if code, out, errOut := c.run(strings.Fields("takeover " + step.line)...); code != step.code || !strings.Contains(out+errOut, step.says) {
 			t.Errorf("takeover %s: exit code %d, want %d and %s:\n%s%s", step.line, code, step.code, step.says, out, errOut)
+		}
+	}
+}
+
+func TestShowFindsAPodOfAnotherIPAMBeforeTheSurvey(t *testing.T) {
+	c := newCluster(t, "unsurveyed")
+	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "unsurveyed"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.63.0.0/16", IPs: v2beta1.Ranges{"10.63.0.1-10.63.0.2"}}}
+	_, err := c.kinds.IPPools().Create(t.Context(), pool, metav1.CreateOptions{})
+	c.must(err)
+	c.pod("old", "worker", "", pool.Name)
+	c.runs("old", "10.63.0.1")
+	for addr, want := range map[string]string{"10.63.0.1": "|assigned|unsurveyed/old|eth0|worker|", "10.63.0.2": "|free|"} {
+		if got := c.ok("show", addr, "--history=false")[1]; !strings.Contains(got, want) {
+			t.Errorf("show says %s, want %s", got, want)
 		}
 	}
 }

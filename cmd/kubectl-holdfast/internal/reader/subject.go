@@ -127,6 +127,8 @@ func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, add
 		}
 		requests["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
 		requests["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, pods) }
+	case l.found.PoolAwaitingSurvey(addr) != "":
+		requests["all owners"] = func() error { return l.loadOwnersIn(ctx, metav1.NamespaceAll) }
 	case leased && !hasJournal:
 		requests["endpoints on "+node.Name] = func() error { return l.storeEndpoints(l.endpointsOnNode(ctx, node.Name)) }
 		requests["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, field("spec.nodeName", node.Name)) }
