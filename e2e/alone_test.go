@@ -42,11 +42,13 @@ func TestWithoutMultus(t *testing.T) {
 // Their pods talk to their node only.
 func (s *scenario) routedPool(name string, first, last int) string {
 	s.Helper()
-	return s.poolWith(name, v2beta1.IPPoolSpec{
+	pool := s.poolWith(name, v2beta1.IPPoolSpec{
 		Subnet:  "10.245.0.0/16",
 		IPs:     []string{fmt.Sprintf("10.245.0.%d-10.245.0.%d", first, last)},
 		Gateway: "10.245.255.1",
 	})
+	s.must(s.kubectl("", "annotate", "spiderippool", pool, "holdfast.dev/routed=true"))
+	return pool
 }
 
 func apiServerAway(t *testing.T) {

@@ -24,6 +24,7 @@ func (h *sim) foundCluster() {
 	h.putPool("four", "10.0.0.0/16", []string{usual("four"), usual("four"), "10.0.0.0-10.0.0.127"}[h.random.IntN(3)])
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	h.putPool("six", "fd00::/64", usual("six"))
+	h.foundRouters()
 	h.foundRestoreID()
 	h.founded = h.api.Version()
 	for i := range simNodes {

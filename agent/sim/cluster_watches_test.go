@@ -129,6 +129,14 @@ func (i simIndexer[T]) ByTypedIndex(index, value string) ([]T, error) {
 	return found, nil
 }
 
+func (i simIndexer[T]) ListIndexFuncValues(index string) (all []string) {
+	for _, o := range i.of.store.List() {
+		values, _ := i.of.indexers[index](o.(T))
+		all = append(all, values...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(all)))
+}
+
 func (c *simCache[T]) HasSynced() bool { return c.seen > 0 }
 
 func (c *simCache[T]) AddTypedEventHandler(h cache.TypedResourceEventHandler[T], _ ...cache.HandlerOptions) (cache.ResourceEventHandlerRegistration, error) {

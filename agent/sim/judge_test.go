@@ -115,6 +115,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	addrs := addressesIn(got)
 	s.addrs[ifname] = addrs
 	h.checkChoice(p, ifname, got)
+	h.checkNoRouterIsTaken(p, addrs)
 	h.checkFilledClaim(p, ifname, addrs)
 	h.checkRestored(p, ifname, addrs)
 	if len(addrs) != p.families(ifname) && !p.hostile() && !h.allows(keptAddressesOnly, p.misspelt && h.countHomes(p, ifname) < p.families(ifname)) {

@@ -74,7 +74,7 @@ func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 		}
 		all = append(all, addressesOfSet(set.Ranges())...)
 	}
-	return slices.DeleteFunc(all, h.isExcluded)
+	return slices.DeleteFunc(slices.DeleteFunc(all, h.isRouter), h.isExcluded)
 }
 
 // used returns the addresses that a pod cannot get: pods have them, or they are kept for others. The addresses of a pod that

@@ -9,7 +9,6 @@ import (
 
 	"k8s.io/client-go/tools/record"
 
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
@@ -156,12 +155,12 @@ func TestScenarioOfAddressesThatAPodGivesUp(t *testing.T) {
 		}},
 		"AddressOfALANIsReplacedInTheRoutedNetwork": {script: func(h *sim) {
 			both := simNetwork{"net", "", "10.0.0.0/8", "storage", ""}
+			h.markAsRouted("storage", "true")
 			p := h.createWeb(simTemplate{simFirst: both})
 			h.runOn("a", p)
 			old, told := p.addresses()[0], h.recordEventsOn("a")
-			pool := h.pool("storage").DeepCopy()
-			pool.Annotations = map[string]string{v1alpha1.RoutedAnnotation: "false"}
-			h.apply("spiderippools", pool)
+			h.markAsRouted("storage", "false")
+			h.markAsRouted("four", "true")
 			h.plugins, both.pool4 = map[string]string{"net": "ptp"}, "storage,four"
 			h.sets[0].template = simTemplate{simFirst: both}
 			h.round()
@@ -169,6 +168,7 @@ func TestScenarioOfAddressesThatAPodGivesUp(t *testing.T) {
 			h.forgetHome(p.name)
 			h.runOn("a", p)
 			h.expect(netip.MustParsePrefix(simNet().subnet).Contains(p.addresses()[0]), "the pod has an address of the routed network")
+			h.markAsRouted("four", "")
 			h.expect(told("Warning AddressReplaced", old.String(), "is for a LAN"), "an event says why")
 		}},
 	})

@@ -75,7 +75,7 @@ func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.Add
 	for _, selected := range [][]*v2beta1.SpiderIPPool{s.IPv4, s.IPv6} {
 		var family []lease.Pool
 		for _, pool := range selected {
-			p, err := d.toLeasePool(pool)
+			p, err := d.toLeasePool(pool, s.Chosen...)
 			if err != nil {
 				return nil, err
 			}
@@ -93,11 +93,17 @@ func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.Add
 	return families, nil
 }
 
-func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
+// toLeasePool leaves the addresses of routers out, except for the static addresses of the pod.
+func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool, static ...selection.StaticAddress) (lease.Pool, error) {
 	ranges, err := d.pools.assignableAddresses(pool)
 	if err != nil {
 		return lease.Pool{}, err
 	}
+	routers := d.pools.routersAmong(ranges.Contains)
+	for _, s := range static {
+		delete(routers, s.Addr)
+	}
+	ranges = routers.LeaveOut(ranges)
 	p := lease.Pool{Name: pool.Name, IPv6: pool.Spec.Family() == 6, Ranges: ranges, Unsurveyed: !d.isSurveyed(pool)}
 	if d.shouldHoldSpareAddresses(pool) {
 		p.Plenty = addressesToLeaseAtOnce(pool, ranges)

@@ -46,6 +46,12 @@ func (a *Agent) explainPoolExhaustion(x *addition, err error) error {
 		if isPoolSplitPerNode(stored) {
 			others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
 		}
+		if listed, err := a.pools.assignableAddresses(stored); err == nil {
+			routers := a.pools.routersAmong(listed.Contains)
+			if within := routers.Within(listed); len(within) > 0 {
+				others += "; pool " + name + " " + routers.Explain(within[0])
+			}
+		}
 		if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
 			others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
 		}

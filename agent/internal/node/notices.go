@@ -45,7 +45,7 @@ func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
 		a.recordPodWarningEvents(x, entries)
 	}
 	if err == nil {
-		a.warnIfKeptAddressesReserved(x.Pod.Object, entries)
+		a.warnIfKeptAddressesReserved(x, entries)
 	}
 	for _, c := range x.candidates {
 		c.Report(entries, err)
@@ -163,17 +163,25 @@ func (s *assignmentOutcome) podRequestAllowsPool(pool string, version int64) boo
 }
 
 // warnIfKeptAddressesReserved records an event for each pinned address that a pod gets again although a
-// SpiderReservedIP contains it.
-func (a *Agent) warnIfKeptAddressesReserved(pod *corev1.Pod, entries []lease.Entry) {
+// SpiderReservedIP contains it, or a pool has it as a router and the pod does not name it.
+func (a *Agent) warnIfKeptAddressesReserved(x *addition, entries []lease.Entry) {
+	pod := x.Pod.Object
 	for _, e := range entries {
 		if !e.Sticky {
 			return
 		}
+		var although string
+		router := a.pools.routersAmong(func(addr netip.Addr) bool { return addr == e.Addr }).Describe(e.Addr)
 		if name, ok := a.pools.findReservation(e.Addr); ok {
-			a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressReserved",
-				"%s keeps %s, although SpiderReservedIP %s reserves it: for another address at the next restart, run: %s",
-				e.Owner.Interface, e.Addr, name, selection.RenumberCommand(pod.Namespace, e.Addr))
+			although = "SpiderReservedIP " + name + " reserves it"
+		} else if router != "" && !slices.ContainsFunc(x.Static, func(s selection.StaticAddress) bool { return s.Addr == e.Addr }) {
+			although = "it is " + router
+		} else {
+			continue
 		}
+		a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressReserved",
+			"%s keeps %s, although %s: for another address at the next restart, run: %s",
+			e.Owner.Interface, e.Addr, although, selection.RenumberCommand(pod.Namespace, e.Addr))
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
@@ -80,7 +81,7 @@ func SlimPool(pool *v2beta1.SpiderIPPool) {
 	pool.Status = status
 }
 
-const defaultPoolIndex = "default"
+const defaultPoolIndex, routerIndex = "default", "router"
 
 // PoolIndexers returns the indexes of the cache of pools.
 func PoolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
@@ -89,7 +90,23 @@ func PoolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
 			return []string{"true"}, nil
 		}
 		return nil, nil
+	}, routerIndex: func(pool *v2beta1.SpiderIPPool) (routers []string, _ error) {
+		for _, addr := range selection.RoutersOf(&pool.Spec) {
+			routers = append(routers, addr.String())
+		}
+		return routers, nil
 	}, application.PoolIndex: application.IndexPool}
+}
+
+// routersAmong returns the routers whose addresses are in a set. Its time grows with the routers, and not with the pools.
+func (p *poolCache) routersAmong(isInSet func(netip.Addr) bool) selection.Routers {
+	var naming []*v2beta1.SpiderIPPool
+	for _, text := range p.informer.GetTypedIndexer().ListIndexFuncValues(routerIndex) {
+		if addr, err := netip.ParseAddr(text); err == nil && isInSet(addr) {
+			naming = append(naming, p.informer.By(routerIndex, text)...)
+		}
+	}
+	return selection.FindRouters(naming)
 }
 
 // Default returns the pools with spec.default, in any order.
@@ -118,7 +135,8 @@ func (p *poolCache) findPoolOfAddress(addr netip.Addr, poolName string) (*v2beta
 // List returns all pools, in any order.
 func (p *poolCache) List() []*v2beta1.SpiderIPPool { return p.informer.All() }
 
-// assignableAddresses returns the addresses of the pool that pods of this node may get.
+// assignableAddresses returns the addresses of the pool that pods of this node may get. It includes those of routers,
+// which a pod gets by naming them.
 func (p *poolCache) assignableAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

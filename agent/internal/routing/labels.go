@@ -106,8 +106,7 @@ func (n *NodeNetworkReconciler) cachedNode() *corev1.Node {
 
 // RunBlockLabelLoop maintains the IPBlock labels that list which addresses of this node need routes, until
 // ctx ends. Call it once the agent has loaded its blocks. The labels are also written whenever the node
-// leases addresses. A separate write is therefore needed only for a pod whose pool lacks
-// [v1alpha1.RoutedAnnotation].
+// leases addresses. A separate write is therefore needed only if a pool gets [v1alpha1.RoutedAnnotation] later.
 func (n *NodeNetworkReconciler) RunBlockLabelLoop(ctx context.Context) error {
 	if n.Routed == "" {
 		return nil

@@ -24,6 +24,7 @@ Other projects' controllers read the networks of a Service. */ -}}
   (list "Service" (list "holdfast.dev/endpoints-of" "holdfast.dev/interface" "holdfast.dev/pool" "k8s.v1.cni.cncf.io/networks"))
   (list "NetworkPolicy" (list "holdfast.dev/uncovered-networks"))
   (list "SpiderIPPool" (list "holdfast.dev/routed" "holdfast.dev/delete-in-use" "holdfast.dev/keep-pool" "ipam.spidernet.io/ippool-ip-number"))
+  (list "SpiderSubnet" (list "holdfast.dev/routed"))
   (list "SpiderMultusConfig" $ofNetworks)
   (list (first $definitions) ($definitions | empty | ternary list $ofNetworks))
 -}}

@@ -40,6 +40,9 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false
+    {{- if include "holdfast.pointToPoint" .context }}
+    holdfast.dev/routed: "true"
+    {{- end }}
 spec:
   ipVersion: {{ .version }}
   subnet: {{ get $pool (print $ip "Subnet") | quote }}

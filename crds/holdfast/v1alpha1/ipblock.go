@@ -154,5 +154,5 @@ type IPBlockList struct {
 }
 
 // RoutedAnnotation on a pool is "true" if the pool is for the cluster's routed network, whose pods are reached through
-// their nodes. It is "false" if the pool is for a LAN. No interface gets an address of the other kind.
+// their nodes. That network uses no other pool, and no LAN uses this one. Automatic pools copy it from their SpiderSubnet.
 const RoutedAnnotation = "holdfast.dev/routed"

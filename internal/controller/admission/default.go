@@ -2,14 +2,12 @@ package admission
 
 import (
 	"maps"
-	"strconv"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
@@ -23,13 +21,6 @@ type Operation struct {
 
 func addOperation(path string, value any) Operation {
 	return Operation{Op: "add", Path: path, Value: value}
-}
-
-// RoutedAnnotationPatch returns the patch operation that says whether a pool is for the routed network.
-func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool, isRouted bool) Operation {
-	annotations := map[string]string{v1alpha1.RoutedAnnotation: strconv.FormatBool(isRouted)}
-	maps.Copy(annotations, p.Annotations)
-	return addOperation("/metadata/annotations", annotations)
 }
 
 // PoolDefaultsPatch returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that

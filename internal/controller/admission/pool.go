@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
@@ -230,8 +232,29 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 	case isEmpty(subtractSet(left, reserved)):
 		warnings = append(warnings, "SpiderReservedIPs have every address of this pool: no pod gets one")
 	}
-	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others))
+	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others), routerWarnings(p, left, others))
 }
+
+// routerWarnings names the routers among a pool's addresses, and the other pools that list one of its own routers.
+func routerWarnings(p *v2beta1.SpiderIPPool, addrs *netipx.IPSet, others []v2beta1.SpiderIPPool) (warnings []string) {
+	all, own := []*v2beta1.SpiderIPPool{p}, selection.FindRouters([]*v2beta1.SpiderIPPool{p})
+	ownAddrs := selection.RoutersOf(&p.Spec)
+	for i := range others {
+		if other := &others[i]; other.Name != p.Name {
+			all = append(all, other)
+			if n := slices.IndexFunc(ownAddrs, other.Spec.Has); n >= 0 {
+				warnings = append(warnings, "pool "+other.Name+" "+own.Explain(ownAddrs[n])+". A pod that has it already keeps it")
+			}
+		}
+	}
+	routers := selection.FindRouters(all)
+	for _, addr := range routers.Within(addrs) {
+		warnings = append(warnings, "this pool "+routers.Explain(addr))
+	}
+	return bounded.First(warnings, maxRouterWarnings, "%d more routers are among the addresses of pools")
+}
+
+const maxRouterWarnings = 3
 
 // uselessExclusionWarnings warns about each item of spec.excludeIPs that has none of the listed addresses.
 func uselessExclusionWarnings(p *v2beta1.SpiderIPPool, listed *netipx.IPSet) (warnings []string) {

@@ -106,7 +106,7 @@ func (r *reconciler) blocksOf(addrs *netipx.IPSet) []*ipblock.Object {
 }
 
 // countUsage counts the free, reserved, held and assigned addresses among all those of a pool. usable are those that no
-// SpiderReservedIP excludes. The cost depends on how many addresses are leased or pinned, not on the size of the pool.
+// SpiderReservedIP excludes and no router has. The cost depends on how many addresses are leased or pinned, not on the size of the pool.
 //
 // An address on a node's own interface does not count as part of the pool. A reserved address stays reserved even if a
 // node leases it.

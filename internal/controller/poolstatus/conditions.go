@@ -32,14 +32,14 @@ func setCondition(pool *v2beta1.SpiderIPPool, healthy metav1.ConditionStatus, c 
 const maxListedUnusableAddresses = 10
 
 // setUsableCondition sets a pool's Usable condition, which reports whether the spec is valid and which
-// addresses no pod can get. nodeAddrs are the addresses of the nodes' own interfaces. specErr is nil if the
+// addresses no pod can get. ofHosts are the addresses of nodes and routers. specErr is nil if the
 // spec is valid.
-func setUsableCondition(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, specErr error) {
+func setUsableCondition(pool *v2beta1.SpiderIPPool, ofHosts []v2beta1.Unusable, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionUsable, Status: metav1.ConditionTrue, Reason: "SpecUnderstood", Message: "the spec is valid",
 	}
 	normal := metav1.ConditionTrue
-	if unusable := slices.Concat(pool.Spec.Unusable(), nodeAddrs); len(unusable) > 0 {
+	if unusable := slices.Concat(pool.Spec.Unusable(), ofHosts); len(unusable) > 0 {
 		var texts []string
 		for _, u := range unusable[:min(len(unusable), maxListedUnusableAddresses)] {
 			texts = append(texts, fmt.Sprintf("%s (%s)", u.Addr, u.Why))
@@ -66,9 +66,9 @@ func (r *reconciler) setSurveyedCondition(pool *v2beta1.SpiderIPPool) {
 	}
 }
 
-// setScarceCondition sets a pool's Scarce condition, which is true if every address is leased or pinned.
+// setScarceCondition sets a pool's Scarce condition, which is true if every usable address is leased or pinned.
 // Agents then give up their leases on addresses that no pod uses.
-func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
+func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs, usable *netipx.IPSet, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
@@ -79,7 +79,7 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netip
 		}
 		return 0
 	}
-	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), taken) {
+	if specErr == nil && allLeasedOrPinned(usable, taken) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
 		if withheld := r.countUnreleasedAddresses(addrs).String(); withheld != "" {

@@ -19,7 +19,7 @@ import (
 // the Exhausted condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its
 // addresses are leased or pinned. But while nodes still hold unused addresses, it counts as exhausted only if
 // pods are waiting. The same holds for an automatic pool, which is full by design.
-func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
+func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, addrs, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionExhausted, Status: metav1.ConditionFalse, Reason: "AddressesLeft", Message: "a further pod gets an address",
 	}
@@ -30,7 +30,7 @@ func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, 
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
-	use := countUsage(pool.Spec.PerNode, addrs, r.withoutReservedIPs(addrs), pods, r.blocksOf(addrs))
+	use := countUsage(pool.Spec.PerNode, addrs, usable, pods, r.blocksOf(addrs))
 	r.Metrics.SetPoolCounts(pool.Name, use)
 	r.Metrics.SetPoolAutomatic(pool.Name, application.IsAutomatic(pool))
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held

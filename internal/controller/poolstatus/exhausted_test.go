@@ -31,7 +31,7 @@ func TestFullAutomaticPoolIsExhaustedOnlyWhilePodsWait(t *testing.T) {
 	addrs, err := pool.Spec.Addresses()
 	for _, waiting := range []int64{0, 1, 0} {
 		r.waitingPods = map[string]int64{pool.Name: waiting}
-		r.setCountsAndExhaustedCondition(pool, addrs, map[netip.Addr]v2beta1.Allocation{netip.MustParseAddr("10.6.0.1"): {}}, err)
+		r.setCountsAndExhaustedCondition(pool, addrs, addrs, map[netip.Addr]v2beta1.Allocation{netip.MustParseAddr("10.6.0.1"): {}}, err)
 		if exhausted := meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted); exhausted != (waiting > 0) {
 			t.Fatalf("while %d pods wait, the conditions are %+v", waiting, pool.Status.Conditions)
 		}

@@ -2,8 +2,8 @@
 // (allocations.go), whether agents have to yield unused leases (conditions.go), which rules the pool violates
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
 // left (exhausted.go, awaited.go). It also starts the survey of a new pool for addresses that pods already have
-// (survey.go), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
-// (defaults.go), and tells the routed network's pools from those of LANs (links.go).
+// (survey.go), completes the deletion of pools (deletion.go), and applies the defaults that the webhook could not
+// (defaults.go).
 // pace.go decides which changes are written at once, and which are gathered.
 //
 // An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
@@ -71,8 +71,7 @@ type reconciler struct {
 	settings Settings
 	queue    reconcile.Queue[string]
 	former   formerPools
-	// lanPoolsOf is nil in a cluster without a routed network.
-	lanPoolsOf    func(*reconcile.Network) []string
+
 	lastingEvents *reconcile.LastingEvents
 
 	poolDefaults *Defaulter[*v2beta1.SpiderIPPool]
@@ -136,10 +135,7 @@ func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 		dueSurveys:      make(map[string]dueSurvey),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
-	r.poolDefaults = NewDefaulter(t.Cluster.Kinds().IPPools(), r.missingDefaults)
-	if s.Selection.RoutedNetwork != "" {
-		r.lanPoolsOf = reconcile.Digest(t.Networks, poolsNamedForLAN)
-	}
+	r.poolDefaults = NewDefaulter(t.Cluster.Kinds().IPPools(), admission.PoolDefaultsPatch)
 	return reconcile.Duty{
 		Needs: []watch.Cache{r.Blocks, r.Endpoints, r.Nodes, r.Pools, r.ReservedIPs, r.Coordinators},
 		Begin: r.addEventHandlers,
@@ -157,8 +153,7 @@ func (r *reconciler) addEventHandlers() error {
 		r.ReservedIPs.On(r.reservedIPChanged, r.enqueuePoolsOfReservation),
 		r.Nodes.OnChange(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }),
 		r.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
-		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }),
-		r.followEvidenceOfLinks())
+		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }))
 	r.countNodes()
 	r.former.consider(r.Caches, r.poolNamesInEndpoints()...)
 	return errors.Join(err, r.Blocks.OnChange(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) }))
@@ -336,10 +331,16 @@ func statusWriteInterval(was, is *v2beta1.IPPoolStatus, agents int) time.Duratio
 // exceed maxBytes.
 func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	addrs, invalid := r.poolAddresses(pool)
-	var nodeAddrs []v2beta1.Unusable
+	var ofHosts []v2beta1.Unusable
+	var usable *netipx.IPSet
 	if invalid == nil {
-		nodeAddrs = r.addressesOnNodeInterfaces(addrs)
-		pool.Status.TotalIPCount = new(pool.Spec.PerNode.Count(addrs) - int64(len(nodeAddrs)))
+		ofHosts = r.addressesOnNodeInterfaces(addrs)
+		pool.Status.TotalIPCount = new(pool.Spec.PerNode.Count(addrs) - int64(len(ofHosts)))
+		routers := selection.FindRouters(r.Pools.Overlapping(reconcile.ParseNetwork(pool.Spec.Subnet)...))
+		for _, addr := range routers.Within(addrs) {
+			ofHosts = append(ofHosts, v2beta1.Unusable{Addr: addr, Why: routers.Describe(addr) + ", unless the pod names it"})
+		}
+		usable = routers.LeaveOut(r.withoutReservedIPs(addrs))
 	}
 	users := r.allocationsOf(pool)
 	text, err := v2beta1.EncodeAllocations(users)
@@ -350,10 +351,10 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 		text = nil
 	}
 	pool.Status.AllocatedIPs, pool.Status.AllocatedIPCount = text, new(int64(len(users)))
-	setUsableCondition(pool, nodeAddrs, invalid)
+	setUsableCondition(pool, ofHosts, invalid)
 	r.setSurveyedCondition(pool)
-	r.setScarceCondition(pool, addrs, invalid)
-	r.setCountsAndExhaustedCondition(pool, addrs, users, invalid)
+	r.setScarceCondition(pool, addrs, usable, invalid)
+	r.setCountsAndExhaustedCondition(pool, addrs, usable, users, invalid)
 	for _, problemOf := range r.settings.Problems {
 		if c, applies := problemOf(pool, r.Caches); applies {
 			setCondition(pool, metav1.ConditionFalse, c)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -30,6 +31,7 @@ type Cluster struct {
 	// StoredPools has all SpiderIPPools, and Pools the valid ones.
 	StoredPools []*v2beta1.SpiderIPPool
 	Pools       []Pool
+	Routers     selection.Routers
 	// StoredReservations has all SpiderReservedIPs, and Reserved those that are not being deleted.
 	StoredReservations []*v2beta1.SpiderReservedIP
 	Reserved           []Pool
@@ -97,7 +99,7 @@ func (p *Pool) Waiting() int64 { return *cmp.Or(p.Stored.Status.WaitingPodCount,
 
 // SetPools stores the list of all pools.
 func (c *Cluster) SetPools(all []*v2beta1.SpiderIPPool) {
-	c.StoredPools, c.Pools = all, []Pool{}
+	c.StoredPools, c.Pools, c.Routers = all, []Pool{}, selection.FindRouters(all)
 	for _, stored := range all {
 		if pool, err := NewPool(stored); err == nil {
 			c.Pools = append(c.Pools, pool)

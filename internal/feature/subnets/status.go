@@ -50,7 +50,9 @@ type division struct {
 	specErr error
 	// allocated holds the addresses in addrs that pools have.
 	allocated subnetplan.Set
-	pools     map[string]ControlledPool
+	// routers holds the routers of the SpiderSubnet and of the pools in its network.
+	routers []netipx.IPRange
+	pools   map[string]ControlledPool
 }
 
 // divide computes the division of a SpiderSubnet. others and pools are the objects in its network. The result has
@@ -58,10 +60,11 @@ type division struct {
 // A pool that is being deleted still has its addresses.
 func divide(s *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools []v2beta1.SpiderIPPool) *division {
 	addrs, err := s.Spec.AsPool().Addresses()
-	d := &division{addrs: subnetplan.SetOf(addrs), specErr: err, pools: map[string]ControlledPool{}}
+	d := &division{addrs: subnetplan.SetOf(addrs), specErr: err, routers: subnetplan.RoutersOf(s.Spec.AsPool()), pools: map[string]ControlledPool{}}
 	var allocated []netipx.IPRange
 	for i := range pools {
 		p := &pools[i]
+		d.routers = append(d.routers, subnetplan.RoutersOf(&p.Spec)...)
 		listed, _ := subnetplan.AddressesOf(&p.Spec)
 		for _, u := range p.Spec.Unusable() { // Spiderpool lists the network and broadcast addresses too.
 			listed = append(listed, netipx.IPRangeFrom(u.Addr, u.Addr))
@@ -105,7 +108,7 @@ func (d *division) setStatus(s *v2beta1.SpiderSubnet, conflicts field.ErrorList)
 // countByState returns the metrics of the SpiderSubnet.
 func (d *division) countByState(reservations []*v2beta1.SpiderReservedIP) metrics.SubnetCounts {
 	unallocated := d.addrs.Without(d.allocated)
-	withheld := unallocated.Within(subnetplan.ReservedBy(reservations))
+	withheld := unallocated.Within(subnetplan.Union(subnetplan.ReservedBy(reservations), d.routers))
 	counts := metrics.SubnetCounts{Allocated: d.allocated.Count(), Reserved: withheld.Count(), Free: unallocated.Without(withheld).Count()}
 	for _, p := range d.pools {
 		if p.Application != "" {

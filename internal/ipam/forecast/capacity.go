@@ -91,12 +91,13 @@ func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Fin
 	}
 	var size int64
 	var names []string
+	routers := selection.FindRouters(i.Input.Pools.List())
 	for _, pool := range pools {
 		addrs, err := pool.Spec.Addresses()
 		if err != nil || pool.Spec.PerNode != nil || application.IsAutomatic(pool) {
 			return nil
 		}
-		if size, names = size+min(v2beta1.Count(addrs), w.Replicas+1), append(names, pool.Name); size > w.Replicas {
+		if size, names = size+min(v2beta1.Count(routers.LeaveOut(addrs)), w.Replicas+1), append(names, pool.Name); size > w.Replicas {
 			return nil
 		}
 	}

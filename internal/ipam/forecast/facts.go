@@ -26,6 +26,8 @@ type Settings struct {
 	RoutedNetwork     string `json:"routedNetwork"`
 	SharedNamespaces  string `json:"sharedNamespaces"`
 	PluginNamespaces  string `json:"pluginNamespaces"`
+	// AgentNodes has the labels of the nodes with an agent, as in "a=b,c=d". It is empty if all nodes have one.
+	AgentNodes string `json:"agentNodes"`
 	// InstallNamespace is the namespace of the agents.
 	InstallNamespace string `json:"-"`
 	// NoAutomaticPools is set if the agents refuse pods that name a subnet.

@@ -8,6 +8,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
@@ -90,6 +91,9 @@ func (h *Heir) Judge(k KeptAddress) Verdict {
 		if refusal == in.partMismatchReason(pool, k.Addr) {
 			loss = "that address is not in this node's part of pool " + pool.Name + " (spec.perNode)"
 		}
+		if h.staysInRoutedNetwork(k) && in.lacksMark(pool) {
+			return Verdict{Loss: loss, Blocks: fmt.Errorf("the pod keeps %s, and %s", k.Addr, loss)} // The mark may have been forgotten.
+		}
 		return Verdict{Loss: loss, Blocks: CheckLoss(in, k.Standing, pool, k.Addr)}
 	}
 	if slices.Contains(in.Renumbering.LastResort, k.Addr) {
@@ -119,7 +123,7 @@ func CheckLoss(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Add
 func (p *Pod) isMigratingGuest() bool { return p.IsMigrationTarget && !p.IsMigrationReceiver }
 
 // PoolOf returns the pool of a kept address, which may have been recreated under another name. For an address that
-// is in no pool any more, the result is a pool without rules.
+// is in no pool any more, the result is a pool without rules, which is marked as routed if the address was in that network.
 func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
 	if pool, ok := h.in.Pools.Get(k.Pool); ok {
 		return pool
@@ -129,7 +133,16 @@ func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
 			return pool
 		}
 	}
-	return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: k.Pool}, Spec: v2beta1.IPPoolSpec{Subnet: k.Subnet.String(), Gateway: k.Gateway.String()}}
+	gone := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: k.Pool}, Spec: v2beta1.IPPoolSpec{Subnet: k.Subnet.String(), Gateway: k.Gateway.String()}}
+	if h.staysInRoutedNetwork(k) {
+		gone.Annotations = map[string]string{v1alpha1.RoutedAnnotation: "true"}
+	}
+	return gone
+}
+
+// staysInRoutedNetwork reports whether an address was in the routed network, and the interface is in it too.
+func (h *Heir) staysInRoutedNetwork(k KeptAddress) bool {
+	return h.in.isInRoutedNetwork() && (k.Network.Name == h.in.RoutedNetwork || k.Network.Name == UnnamedNetwork)
 }
 
 // needsOtherVersion reports whether the interface has to get a new address of its only IP version. Otherwise it

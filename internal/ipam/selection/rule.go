@@ -55,6 +55,7 @@ func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr)
 		{New, func() string { return in.parentInterfaceMismatchReason(pool) }},
 		{New | anyKept, func() string { return in.partMismatchReason(pool, addr) }},
 		{New | Requested, func() string { return in.reservationReason(addr) }},
+		{New | Requested, func() string { return in.routerReason(addr) }},
 		{New | Kept | Moved, func() string { return in.rangeMismatchReason(s, pool, addr) }},
 		{New | Kept | Moved, func() string { return in.replacementReason(addr) }},
 	} {
@@ -66,7 +67,7 @@ func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr)
 }
 
 // Narrow returns those of a pool's addresses that [MayHave] allows as new ones. The pool is selected for the
-// interface, and assignable has its unreserved addresses for the node.
+// interface, and assignable has its addresses for the node, without reserved ones and those of [Routers].
 func Narrow(in *Input, pool *v2beta1.SpiderIPPool, assignable *netipx.IPSet) *netipx.IPSet {
 	subnet, gateway, hasRanges := in.subnetToCompare(pool)
 	if !hasRanges && len(in.Renumbering.Refused) == 0 {

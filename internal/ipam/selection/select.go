@@ -13,7 +13,7 @@
 //  6. the pools themselves, those with spec.default
 //
 // Places 3, 4 and 6 apply to all interfaces. In a cluster with the routed network, each interface passes over their
-// pools of the other kind of link (link.go).
+// pools of the other kind of link (routed.go).
 //
 // A static address (static.go) determines its own pool: a pool that the pod names or, if the pod names none,
 // any pool that it may use.
@@ -231,7 +231,6 @@ func (n *poolNameList) isEmpty() bool { return len(n.ipv4)+len(n.ipv6) == 0 }
 
 // findPoolNames returns the pool names from the first source that has any: see the package comment.
 func (in *Input) findPoolNames() (poolNameList, error) {
-	var lastResort poolNameList
 	var passedOver []PoolRefusal
 	noPoolNamed := ErrNoPoolNamed
 	for _, ask := range []func() (poolNameList, error){
@@ -251,18 +250,13 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 		if pools.namedByPod {
 			pools.ipv4, pools.ipv6 = in.replacePoolsOfFormerNetwork(4, pools.ipv4), in.replacePoolsOfFormerNetwork(6, pools.ipv6)
 		}
-		meant, doubtful, refused := in.narrowToLink(pools)
+		meant, refused := in.narrowToLink(pools)
 		if !meant.isEmpty() {
 			return meant, nil
 		}
-		if passedOver = append(passedOver, refused...); lastResort.isEmpty() {
-			lastResort = doubtful
-		}
+		passedOver = append(passedOver, refused...)
 	}
-	switch {
-	case !lastResort.isEmpty():
-		return lastResort, nil
-	case len(passedOver) > 0:
+	if len(passedOver) > 0 {
 		return poolNameList{}, fmt.Errorf("%w; %s", noPoolNamed, FormatRefusals(passedOver))
 	}
 	return poolNameList{}, noPoolNamed
@@ -317,20 +311,11 @@ func (in *Input) isIPVersionEnabled(version int64) bool {
 
 // poolsForIPVersion returns the pools for one IP version: the pools that contain the static address if there
 // is one, and otherwise the usable named pools.
-func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) (pools []*v2beta1.SpiderIPPool, err error) {
+func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	if i := slices.IndexFunc(s.Chosen, func(c StaticAddress) bool { return IPVersionOf(c.Addr) == version }); i >= 0 {
-		pools, err = in.poolsForStaticAddress(s.Chosen[i], named, namesOfVersion)
-		err = cmp.Or(err, in.checkPoolsAreMeant(s.Chosen[i].From, pools))
-	} else {
-		pools, err = in.filterNamedPools(s, version, namesOfVersion)
-		if isForThisInterface := named.namedByPod && !named.isShared; isForThisInterface {
-			err = cmp.Or(err, in.checkPoolsAreMeant(named.source, pools))
-		}
+		return in.poolsForStaticAddress(s.Chosen[i], named, namesOfVersion)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return pools, nil
+	return in.filterNamedPools(s, version, namesOfVersion)
 }
 
 // filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to

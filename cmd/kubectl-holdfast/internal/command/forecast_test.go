@@ -171,6 +171,7 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		poolDocument("one", 3, 2, 2, ""), poolDocument("gateway", 4, 2, 9, "gateway: 10.158.4.1"), poolDocument("bound", 5, 2, 9, "multusName: [mn]"),
 		spiderDocument("SpiderReservedIP", "name: kept", "ips: [10.158.2.9]"), spiderDocument("SpiderCoordinator", "name: default", "podCIDRType: none"),
 		poolDocument("local", 6, 2, 9, "nodeName: [applies-a]"), definitionDocument("local", `, "default_ipv4_ippool": ["local"]`, ""),
+		poolDocument("routers", 7, 1, 2, ""), poolDocument("behind", 7, 3, 9, "gateway: 10.158.7.1"), definitionDocument("routers", `, "default_ipv4_ippool": ["routers"]`, ""),
 		definitionDocument("lan", lan, ""), definitionDocument("bare", "", ""), definitionDocument("one", `, "default_ipv4_ippool": ["one"]`, ""),
 		definitionDocument("mn", `, "default_ipv4_ippool": ["bound"]`, ""), definitionDocument("gateway", `, "default_ipv4_ippool": ["gateway"]`, ""),
 		definitionDocument("quickstart", lan+defaultRoute, ""), definitionDocument("sbr", lan+defaultRoute, `, {"type": "sbr"}`),
@@ -264,6 +265,10 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		{"the type holdfast in a network", strings.Replace(definitionDocument("new", "", ""), "spiderpool", "holdfast", 1), "is called spiderpool"},
 		{"a comma in a network", definitionDocument("new", ",", ""), "its configuration is invalid"},
 		{"two namespaces in one name", poolDocument("new", 9, 2, 9, `namespaceName: ["a,b"]`), `"a,b", which no namespace can be called`},
+		{"a router among a pool's addresses", poolDocument("new", 4, 1, 1, ""), "this pool gives 10.158.4.1, the gateway of pool gateway, only to a pod that names it"},
+		{"a gateway that another pool lists", poolDocument("new", 3, 9, 9, "gateway: 10.158.3.2"), "pool one gives 10.158.3.2, the gateway of pool new, only to"},
+		{"a pool that is not marked as routed", pod(namesPool("gateway")), "kubectl annotate --overwrite spiderippool gateway holdfast.dev/routed=true"},
+		{"as many replicas as addresses, of which one is a router", withSpec(kindDocument("StatefulSet", inNetworks("routers")), "replicas: 2"), "there is only one address"},
 		{"a misspelt namespace", poolDocument("new", 9, 2, 9, "namespaceName: [applies, aplies]"), "names aplies, and there is no such namespace yet"},
 	} {
 		c.warns(test[0], test[1], test[2])

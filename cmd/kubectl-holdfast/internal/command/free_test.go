@@ -52,6 +52,18 @@ func TestFreeNamesUsableAddressesAndTheNodesThatHoldOthers(t *testing.T) {
 	}
 }
 
+func TestGatewayOfAnotherPoolIsNotFree(t *testing.T) {
+	c := newCluster(t, "routers")
+	c.pool("routers", v2beta1.IPPoolSpec{Subnet: "10.64.0.0/16", IPs: v2beta1.Ranges{"10.64.0.1-10.64.0.2"}})
+	c.pool("behind", v2beta1.IPPoolSpec{Subnet: "10.64.0.0/16", IPs: v2beta1.Ranges{"10.64.1.1"}, Gateway: "10.64.0.1"})
+	if got := c.ok("free", "routers")[1:]; !slices.Equal(got, []string{"free|1|<none>|10.64.0.2", "reserved|1|<none>|<none>"}) {
+		t.Errorf("free says %q", got)
+	}
+	if got := strings.Join(c.ok("show", "10.64.0.1"), "\n"); !strings.Contains(got, "the gateway of pool behind") {
+		t.Errorf("show says %s", got)
+	}
+}
+
 func TestFreeOfAHugePoolIsQuick(t *testing.T) {
 	c := newCluster(t, "huge")
 	c.pool("huge", v2beta1.IPPoolSpec{Subnet: "fd00:63::/64", IPs: v2beta1.Ranges{"fd00:63::-fd00:63::ffff:ffff:ffff:ffff"}})

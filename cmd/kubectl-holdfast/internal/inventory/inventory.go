@@ -32,7 +32,7 @@ const (
 	UsedByExternalHost   AddressState = "outside"  // A host outside the cluster uses the address.
 	UsedByNodeInterface  AddressState = "node"     // An interface of a node has the address.
 	HeldByNode           AddressState = "held"     // A node holds the address for its next pod.
-	Reserved             AddressState = "reserved" // A SpiderReservedIP keeps the address from pods.
+	Reserved             AddressState = "reserved" // A SpiderReservedIP keeps the address from pods, or a router has it.
 	Free                 AddressState = "free"     // Any node can lease the address.
 	StateUnknown         AddressState = "unknown"  // The records about the address could not be read.
 )
@@ -184,6 +184,8 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 		a.State, a.KeptBy = Reserved, "SpiderReservedIP "+by[0]
 	} else if len(by) > 0 && a.Wanted {
 		a.KeptBy += " (reserved by SpiderReservedIP " + by[0] + ")"
+	} else if router := v.Routers.Describe(addr); router != "" && unused && len(a.Pools) > 0 {
+		a.State, a.KeptBy = Reserved, router
 	}
 	if i, ok := slices.BinarySearchFunc(v.Conflicts, addr, func(c survey.Conflict, addr netip.Addr) int { return c.Addr.Compare(addr) }); ok {
 		a.Conflict = v.Conflicts[i].Parties()

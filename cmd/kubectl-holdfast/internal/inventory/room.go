@@ -128,7 +128,7 @@ func (r *Records) withoutReserved(set *netipx.IPSet) *netipx.IPSet {
 		b.RemoveSet(reserved.Addresses)
 	}
 	left, _ := b.IPSet() // An IPSet has no invalid addresses.
-	return left
+	return r.Routers.LeaveOut(left)
 }
 
 func lowestUnusedAddresses(set *netipx.IPSet, parts *v2beta1.PerNode, used sets.Set[netip.Addr], count int) []netip.Addr {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
@@ -188,15 +189,13 @@ func (p *planner) readSubnet() {
 		return
 	}
 	addrs, err := p.Subnet.Spec.AsPool().Addresses()
-	p.addrs, p.invalid = SetOf(addrs).Without(Union(routersOf(p.Subnet.Spec.AsPool()))), err
+	p.addrs, p.invalid = SetOf(addrs).Without(Union(RoutersOf(p.Subnet.Spec.AsPool()))), err
 }
 
-// routersOf returns the gateway of a pool, and the gateways of its routes.
-func routersOf(spec *v2beta1.IPPoolSpec) (routers []netipx.IPRange) {
-	for _, route := range append([]v2beta1.Route{{Gw: spec.Gateway}}, spec.Routes...) {
-		if addr, err := netip.ParseAddr(route.Gw); err == nil {
-			routers = append(routers, single(addr.WithZone("")))
-		}
+// RoutersOf returns the routers that a pool or a subnet names.
+func RoutersOf(spec *v2beta1.IPPoolSpec) (routers []netipx.IPRange) {
+	for _, addr := range selection.RoutersOf(spec) {
+		routers = append(routers, single(addr))
 	}
 	return routers
 }
@@ -237,7 +236,7 @@ func (p *planner) readPools() {
 		addrs, err := AddressesOf(&stored.Spec)
 		pool := &pool{stored: stored, had: addrs, has: addrs}
 		p.pools, ranges = append(p.pools, pool), append(ranges, pool.had...)
-		routers = append(routers, routersOf(&stored.Spec)...)
+		routers = append(routers, RoutersOf(&stored.Spec)...)
 		if !isOurs {
 			continue
 		}

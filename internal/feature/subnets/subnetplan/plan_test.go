@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
@@ -301,6 +302,28 @@ func TestPoolFollowsTheGatewayOfItsSubnetUntilItHasItsOwn(t *testing.T) {
 	for app, gateway := range map[string]string{"web": "10.6.1.2", "api": "10.6.1.9", "kept": "10.6.1.2"} {
 		if spec := s.poolOf(app).Spec; spec.Gateway != gateway || spec.Subnet != "10.6.0.0/15" || len(spec.Routes) != 1 {
 			t.Errorf("the pool of %s is %+v, want the gateway %s", app, spec, gateway)
+		}
+	}
+}
+
+func TestPoolReplacesAnAddressThatBecomesAGateway(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	s.deploy("web", 1)
+	s.want("web=1-2")
+	s.writePool("later", "10.6.0.20")
+	s.Pools[len(s.Pools)-1].Spec.Gateway = "10.6.0.1"
+	s.want("web=2-3")
+}
+
+func TestPoolIsMarkedAsRoutedLikeItsSubnet(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	s.deploy("web", 1)
+	for _, mark := range [][2]string{{"", ""}, {"true", "true"}, {"", "true"}, {"false", "false"}} {
+		if s.Subnet.Annotations = nil; mark[0] != "" {
+			s.Subnet.Annotations = map[string]string{v1alpha1.RoutedAnnotation: mark[0]}
+		}
+		if s.settle(); s.poolOf("web").Annotations[v1alpha1.RoutedAnnotation] != mark[1] {
+			t.Errorf("the subnet says %q, and its pool %v", mark[0], s.poolOf("web").Annotations)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"go4.org/netipx"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -149,7 +150,7 @@ func (p *planner) describeWorkload(pool *pool, w *subnetdemand.Workload, members
 	}
 }
 
-// followSubnet gives a pool the subnet's network, gateway and routes, and enables it again if the subnet was closed.
+// followSubnet gives a pool the subnet's network, gateway, routes and kind of link, and enables it again if the subnet was closed.
 func (p *planner) followSubnet(pool *v2beta1.SpiderIPPool) {
 	spec, ours := &p.Subnet.Spec, hashOfRouting(p.Subnet.Spec.Gateway, p.Subnet.Spec.Routes)
 	its := hashOfRouting(pool.Spec.Gateway, pool.Spec.Routes)
@@ -158,6 +159,9 @@ func (p *planner) followSubnet(pool *v2beta1.SpiderIPPool) {
 		metav1.SetMetaDataAnnotation(&pool.ObjectMeta, inheritedAnnotation, ours)
 	}
 	pool.Spec.Subnet = spec.Subnet
+	if routed, ok := p.Subnet.Annotations[v1alpha1.RoutedAnnotation]; ok {
+		metav1.SetMetaDataAnnotation(&pool.ObjectMeta, v1alpha1.RoutedAnnotation, routed)
+	}
 	if _, ok := pool.Annotations[closedAnnotation]; ok {
 		delete(pool.Annotations, closedAnnotation)
 		pool.Spec.Disable = false

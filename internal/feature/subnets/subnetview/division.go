@@ -31,8 +31,9 @@ func (c *Cluster) Divide(name string) Division {
 	subnet := c.Subnets[name]
 	d := Division{All: addressesOf(subnet.Spec.AsPool()).Without(parseAddress(subnet.Spec.Gateway)), Pools: c.poolsOf(subnet)}
 	var inPools, ofNodes []netipx.IPRange
+	routers := subnetplan.RoutersOf(subnet.Spec.AsPool())
 	for _, pool := range d.Pools {
-		inPools = append(inPools, addressesOf(&pool.Spec)...)
+		inPools, routers = append(inPools, addressesOf(&pool.Spec)...), append(routers, subnetplan.RoutersOf(&pool.Spec)...)
 	}
 	for _, node := range c.Records.Nodes {
 		for _, a := range node.Status.Addresses {
@@ -41,7 +42,7 @@ func (c *Cluster) Divide(name string) Division {
 	}
 	d.InPools = subnetplan.Union(inPools).Within(d.All)
 	d.OfNodes = subnetplan.Union(ofNodes).Within(d.All).Without(d.InPools)
-	d.Free = d.All.Without(subnetplan.Union(d.InPools, d.OfNodes, subnetplan.ReservedBy(c.Records.Reserved), c.addressUsage().Taken))
+	d.Free = d.All.Without(subnetplan.Union(d.InPools, d.OfNodes, routers, subnetplan.ReservedBy(c.Records.Reserved), c.addressUsage().Taken))
 	return d
 }
 

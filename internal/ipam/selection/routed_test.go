@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // inputWithRoutedNetwork is an interface in a cluster whose default network is routed. The node is on the LAN of the
@@ -60,7 +61,7 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 		"the network names a routed one":  {network: "more", eth0: "pods/", net1: "!so eth0 is probably meant"},
 		"default pools of both kinds":     {defaults: []string{"vlan", "pods6"}, eth0: "pods/pods6", net1: "vlan/"},
 		"a default pool of no known kind": {defaults: []string{"fresh"}, eth0: "pods/", net1: "fresh/"},
-		"that pool without a LAN":         {defaults: []string{"fresh", "shop"}, eth0: "pods fresh/"},
+		"that pool without a LAN":         {defaults: []string{"fresh", "shop"}, eth0: "pods/"},
 
 		"ippool names a LAN's pool":     {pod: annotations{PoolAnnotation: `{"ipv4":["shop"]}`}, eth0: "pods/", net1: "shop/"},
 		"ippool names an unused pool":   {pod: annotations{PoolAnnotation: `{"ipv4":["fresh"]}`}, eth0: "pods/", net1: "fresh/"},
@@ -71,7 +72,10 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 		"ippool without its network":    {pod: annotations{PoolAnnotation: `{"ipv4":["vlan"]}`}, eth0: "!names no network in the annotation"},
 		"a pool without a gateway":      {pod: annotations{PoolAnnotation: `{"ipv4":["bare"]}`}, eth0: "!the node has 10.6.0.4/16"},
 		"a link-local gateway":          {pod: annotations{PoolAnnotation: `{"ipv6":["shop6"]}`}, eth0: "!the node has fd00:6::4/64"},
-		"a further pool of the network": {pod: annotations{PoolAnnotation: `{"ipv4":["fresh"]}`}, eth0: "fresh/"},
+		"a further pool of the network": {pod: annotations{PoolAnnotation: `{"ipv4":["more"]}`}, eth0: "more/"},
+		"a pool without the mark":       {pod: annotations{PoolAnnotation: `{"ipv4":["fresh"]}`}, eth0: "!kubectl annotate --overwrite spiderippool fresh holdfast.dev/routed=true"},
+		"a wildcard for both kinds":     {pod: annotations{PoolAnnotation: `{"ipv4":["*re*"]}`}, eth0: "more/"},
+		"its namespace names that pool": {namespace: annotations{NamespaceIPv4Annotation: `["fresh"]`}, eth0: "pods/"},
 		"a wrong annotation of a pool":  {pod: annotations{PoolAnnotation: `{"ipv4":["stale"]}`}, eth0: "pods/", net1: "stale/"},
 
 		"the namespace names a LAN's pool":  {namespace: annotations{NamespaceIPv4Annotation: `["vlan"]`}, eth0: "pods/", net1: "vlan/"},
@@ -84,13 +88,13 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 			eth0: "!so net1 is probably meant", net1: "!so eth0 is probably meant"},
 
 		"a LAN's address under eth0":                  {pod: annotations{AddressesAnnotation: `{"eth0":["10.6.0.9"]}`}, network: "shop", eth0: "!so net1 is probably meant", net1: "shop/"},
-		"an address of an unused pool under eth0":     {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, network: "shop", eth0: "!annotate it with", net1: "shop/"},
-		"that address without a LAN":                  {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, eth0: "fresh/"},
+		"an address of an unused pool under eth0":     {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, network: "shop", eth0: "!so net1 is probably meant", net1: "shop/"},
+		"that address without a LAN":                  {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"]}`}, eth0: "!spiderippool fresh holdfast.dev/routed=true"},
 		"ippools names an unused pool for eth0 alone": {pod: annotations{PoolListAnnotation: `[{"interface":"eth0","ipv4":["fresh"]}]`}, eth0: "!so net1 is probably meant", net1: "!no element"},
-		"ippools names one for each":                  {pod: annotations{PoolListAnnotation: `[{"ipv4":["fresh"]},{"ipv4":["shop"]}]`}, eth0: "fresh/", net1: "shop/"},
+		"ippools names one for each":                  {pod: annotations{PoolListAnnotation: `[{"ipv4":["more"]},{"ipv4":["shop"]}]`}, eth0: "more/", net1: "shop/"},
 		"a routed address under net1":                 {pod: annotations{AddressesAnnotation: `{"net1":["10.244.0.9"]}`}, eth0: "pods/", net1: "!so eth0 is probably meant"},
-		"each address in its place": {pod: annotations{AddressesAnnotation: `{"eth0":["10.246.0.9"],"net1":["10.7.0.9"]}`}, defaults: []string{"pods6"},
-			eth0: "fresh/pods6", net1: "vlan/"},
+		"each address in its place": {pod: annotations{AddressesAnnotation: `{"eth0":["10.245.0.9"],"net1":["10.7.0.9"]}`}, defaults: []string{"pods6"},
+			eth0: "more/pods6", net1: "vlan/"},
 	} {
 		// The plugin of eth0 is unknown to the webhook, and before the ADD.
 		for _, at := range []struct{ ifname, plugin, want string }{{"eth0", "ptp", c.eth0}, {"eth0", "", c.eth0}, {"net1", "macvlan", c.net1}} {
@@ -116,9 +120,23 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 	}
 }
 
-func TestRoutedNetworkTakesAPoolOfNoKnownKindIfItHasNoOther(t *testing.T) {
+func TestRoutedNetworkWithoutAMarkedPoolSaysHowToMarkOne(t *testing.T) {
 	in := inputWithRoutedNetwork(t, "eth0", "ptp", "fresh")
-	in.Pod.Annotations[networksAnnotation] = "lan"
+	if _, err := Select(in); err == nil || !strings.Contains(err.Error(), "spiderippool fresh holdfast.dev/routed=true") {
+		t.Errorf("with a default pool that is not marked: %v", err)
+	}
+	pool, _ := in.Pools.Get("fresh")
+	pool.Labels = application.PoolKey{Use: application.Use{Subnet: "apps"}, Application: application.NewID("apps/v1", "Deployment", "shop", "web")}.EmptyPool("apps/v1").Labels
+	if command := MarkCommand(pool); !strings.Contains(command, "spidersubnet apps ") {
+		t.Errorf("an automatic pool is marked by %q", command)
+	}
+}
+
+func TestOtherNetworkWithPointToPointLinksNeedsNoMark(t *testing.T) {
+	in := inputWithRoutedNetwork(t, "eth0", "ptp", "fresh")
+	in.Config.Name = "own"
+	checkNames(t, in, "fresh/")
+	in.Config.Name, in.RoutedNetwork = "holdfast", ""
 	checkNames(t, in, "fresh/")
 }
 
