@@ -1,6 +1,7 @@
 package charts_test
 
 import (
+	"slices"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -105,6 +106,22 @@ func agentClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "the network of nodes can be left alone", func(t *testing.T) {
 		absent(t, mentions(t, "node-network"), c.render(t, "spiderpoolAgent.nodeNetwork.enabled=false"), c.render(t))
+	})
+	claim(t, "only the container sandboxes sees the runtime's socket", func(t *testing.T) {
+		absent(t, mentions(t, "restart-sandboxes"), c.render(t, "spiderpoolAgent.restartSandboxes.enabled=false"), c.render(t))
+		equal(t, "the usual directory", c.render(t).hostPath(t, agent, "runtime"), "/run")
+		equal(t, "that of MicroK8s", c.render(t, "platform=microk8s").hostPath(t, agent, "runtime"), "/var/snap/microk8s/common/run")
+		r := c.render(t, "spiderpoolAgent.restartSandboxes.runtimeSocketHostPath=/var/own/cri.sock")
+		equal(t, "a given directory", r.hostPath(t, agent, "runtime"), "/var/own")
+		hasFlag(t, r.container(t, agent, "sandboxes"), "--socket", "cri.sock")
+		equal(t, "containers with the volume", where(r.containers(), func(container corev1.Container) bool {
+			return slices.ContainsFunc(container.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "runtime" })
+		}), []string{agent + "/sandboxes"})
+	})
+	claim(t, "the controller learns the labels of a pilot", func(t *testing.T) {
+		r := c.render(t, "spiderpoolAgent.nodeSelector.holdfast=pilot")
+		hasFlag(t, r.container(t, controller, "controller"), "--agent-nodes", "holdfast=pilot")
+		absent(t, mentions(t, "--agent-nodes"), c.render(t), r)
 	})
 	claim(t, "an affinity replaces that of agents and Multus", func(t *testing.T) {
 		r := c.render(t, `--set-json=spiderpoolAgent.affinity={"nodeAffinity":{}}`)

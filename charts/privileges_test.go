@@ -71,6 +71,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 		}
 		equal(t, "capabilities", got, map[string]*corev1.Capabilities{
 			agent + "/agent":                        only(),
+			agent + "/sandboxes":                    only(),
 			controller + "/controller":              only(),
 			controller + "/ports":                   only(),
 			awaitJob + "/await-agents":              only(),

@@ -51,6 +51,7 @@ func valueClaims(t *testing.T, c *chart) {
 		equal(t, "repositories", got, map[string]string{
 			agent + "/install-cni":                  own,
 			agent + "/agent":                        own,
+			agent + "/sandboxes":                    own,
 			agent + "/node-network":                 own,
 			controller + "/controller":              own,
 			controller + "/ports":                   own,

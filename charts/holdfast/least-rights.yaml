@@ -17,6 +17,8 @@ spiderpoolAgent:
   # Without spare rights, only `helm upgrade` can turn the thick Multus off while pods start. Leave this line out
   # for a rollback or a sync of Argo CD that does so.
   spareRights: false
+  # Without this container, none has the runtime's socket, and you delete the pods that start before Multus.
+  restartSandboxes: {enabled: false}
 multus:
   # Only networks of these namespaces may run any plugin as root, or make a VLAN interface, a bond or a bridge. Such a
   # network elsewhere is refused, and LOSES ITS NetworkAttachmentDefinition: add the namespaces that have one.

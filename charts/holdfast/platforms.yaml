@@ -27,6 +27,7 @@ openshift:
 microk8s:
   cniBinHostPath: /var/snap/microk8s/current/opt/cni/bin
   cniConfHostPath: /var/snap/microk8s/current/args/cni-network
+  runtimeSocketHostPath: /var/snap/microk8s/common/run/containerd.sock
   linkedHostPaths: [/snap]
   programHostPaths: [/snap/microk8s/current/usr/sbin, /snap/microk8s/current/sbin]
   podNetwork: 10.1.0.0/16

@@ -297,6 +297,14 @@ spiderpoolAgent:
       limits:
         cpu: 500m
         memory: 128Mi
+  # The container sandboxes beside the agent. It restarts a pod that names a network and has started
+  # before Multus was ready on its node.
+  restartSandboxes:
+    # Run this container. It uses the socket of the container runtime.
+    enabled: true
+    # The runtime's socket on the nodes. If empty, those of containerd, CRI-O, cri-dockerd, K3s, RKE2 and
+    # k0s are tried, or that of `platform`.
+    runtimeSocketHostPath: ""
   # Number or share of nodes on which an upgrade replaces the agent or Multus at a time, such as 2
   # or 25%. Nodes that are down count towards it. If empty, it is a tenth of the nodes and at least
   # one, plus those that Helm sees down. With Argo CD and `helm template`, which see no nodes, it is 2.
@@ -309,7 +317,7 @@ spiderpoolAgent:
   # that earlier pods keep them after a switch or a rollback. If false, they stay only for pods that
   # `helm upgrade` sees.
   spareRights: true
-  # The nodes with an agent. Every node that runs pods needs one.
+  # The nodes with an agent and Multus. Pods that need Holdfast's addresses are sent only to these.
   nodeSelector:
     kubernetes.io/os: linux
   # Without a value, agents are kept off virtual nodes (Azure, Fargate, Liqo), which run no DaemonSets.
@@ -394,8 +402,7 @@ multus:
   multusCNI:
     # Install Multus on every node, as the runtime's first
     # configuration. Setting this to false, or uninstalling, removes the
-    # configuration, except from nodes that are down or that spiderpoolAgent.nodeSelector
-    # no longer selects.
+    # configuration, except from nodes that are down.
     install: true
     # Remove Multus' configuration from the nodes at uninstall. If false, new pods wait for
     # the next IPAM instead of starting in another network.

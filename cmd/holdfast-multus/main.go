@@ -62,8 +62,14 @@ func add(args *skel.CmdArgs) error {
 // del leaves Multus its own client if it has to ask the API server. The short deadlines of that client let a sandbox
 // end during an outage.
 func del(args *skel.CmdArgs) error {
-	if s := newSandbox(args); s.isPlain || s.isRecorded() {
+	s := newSandbox(args)
+	if s.isPlain || s.isRecorded() {
 		return multus.CmdDel(args, nil, s.client())
+	}
+	if plain := s.withoutNamedNetworks(); plain != nil {
+		// The sandbox may be from before Multus, and then has an address of the cluster's network. Multus would
+		// only tell the network that the pod names for eth0. An error may mean that there was no such address.
+		_ = multus.CmdDel(args, nil, plain.client())
 	}
 	return multus.CmdDel(args, nil, nil)
 }

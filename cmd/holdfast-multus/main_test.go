@@ -293,6 +293,12 @@ func TestPodWithANetworkWaitsForTwoRequestsAndItsDELForNone(t *testing.T) {
 	}
 }
 
+func TestSandboxFromBeforeMultusLeavesTheClustersNetworkToo(t *testing.T) {
+	n := newNode(t)
+	n.must(n.del(n.pod("lan", defaultNetworkAnnotation, "default/lan")))
+	n.delegateHad("DEL eth0, DEL eth0")
+}
+
 func TestPodIsReadOnceIfTheRuntimePassesNoAnnotationsOfAKubelet(t *testing.T) {
 	for name, passed := range map[string]map[string]any{"none": nil, "others": {cniconf.PodAnnotationsCapability: map[string]string{"a": "b"}}} {
 		t.Run(name, func(t *testing.T) {

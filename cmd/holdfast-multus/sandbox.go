@@ -80,6 +80,18 @@ func (s *sandbox) isRecorded() bool {
 	return s.pod != nil && err == nil
 }
 
+// withoutNamedNetworks returns the sandbox as one of a pod that names no network, or nil unless it names that of eth0.
+func (s *sandbox) withoutNamedNetworks() *sandbox {
+	if s.pod == nil || s.pod.Annotations[defaultNetworkAnnotation] == "" || s.ClusterNetwork != "" {
+		return nil
+	}
+	plain := *s
+	plain.pod, plain.isPlain = s.pod.DeepCopy(), true
+	delete(plain.pod.Annotations, defaultNetworkAnnotation)
+	delete(plain.pod.Annotations, nadv1.NetworkAttachmentAnnot)
+	return &plain
+}
+
 // readPod answers all of Multus' reads of the pod with at most one request.
 func (s *sandbox) readPod() (*corev1.Pod, error) {
 	if s.pod == nil && s.readErr == nil {

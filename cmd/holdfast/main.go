@@ -61,6 +61,7 @@ func newApp() *cli.App {
 			multusConfigCommand(),
 			multusReadyCommand(),
 			multusWaitCommand(),
+			restartSandboxesCommand(),
 			spiderpoolTakeoverCommand(),
 			webhookCertificateCommand(),
 		},

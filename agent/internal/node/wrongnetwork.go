@@ -17,7 +17,7 @@ import (
 
 // A pod gets a sandbox without its networks while Multus is not the runtime's first CNI configuration. That happens on a
 // new node, and at each boot of a node that keeps its CNI directory in memory. After a boot, the pod's network status and
-// the journal still describe the sandbox from before it.
+// the journal still describe the sandbox from before it. The agent only says so. Package sandboxes has the cure.
 
 // warnIfPodInWrongNetwork records an event if a pod has got a sandbox without the networks that it asks for. was is the
 // pod's previous state, or nil.
@@ -39,13 +39,13 @@ func (a *Agent) warnIfPodInWrongNetwork(was, pod *corev1.Pod) {
 	if neededMultus := hasStatus && selection.NamesNetworks(pod); !neededMultus && a.isServedByHoldfast(pod, entries) {
 		return
 	}
-	cause := "Multus was not ready on this node when it started"
+	cause, cure := "Multus was not ready on this node when it started", "It gets a new sandbox when Multus is ready. If it does not, delete the pod"
 	if !selection.NamesNetworks(pod) { // Multus writes such a pod's status late, so a missing one does not tell the two apart.
-		cause = "either it has to name a network, because the default one has another IPAM, or " + cause
+		cause, cure = "either it has to name a network, because the default one has another IPAM, or "+cause, "Delete the pod, and the next one gets its network"
 	}
 	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(
 		"the pod runs without the network or pool that its annotation %s asks for: %s. "+
-			"Its kept addresses stay kept. Delete the pod, and the next one gets its network: kubectl delete pod %s -n %s", asks, cause, pod.Name, pod.Namespace))
+			"Its kept addresses stay kept. %s: kubectl delete pod %s -n %s", asks, cause, cure, pod.Name, pod.Namespace))
 }
 
 // hasStatusOfEarlierSandbox reports whether a pod's network status is known to be older than its sandbox. The kubelet

@@ -39,6 +39,7 @@ data:
   # Only `kubectl holdfast why` reads this file.
   scheduling.yml: |
     podNodeAffinity: {{ and .Values.spiderpoolController.podNodeAffinity.enabled (not (empty .Values.spiderpoolAgent.webhookPort)) }}
+    agentNodes: {{ include "holdfast.agentNodes" . | quote }}
     replacePods: {{ include "holdfast.replacesPods" . | default "false" }}
   {{- if include "holdfast.ownConf" . }}
   cni.conflist: |

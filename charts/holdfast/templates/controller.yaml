@@ -125,6 +125,9 @@ spec:
         - --webhook-address=:{{ $agent.webhookPort }}
         {{- end }}
         - --log-level={{ $controller.debug.logLevel }}
+        {{- with include "holdfast.agentNodes" . }}
+        - {{ print "--agent-nodes=" . | quote }}
+        {{- end }}
         - --replace-pods={{ include "holdfast.replacesPods" . | default "false" }}
         - --endpoint-slices={{ $controller.endpointSlices.enabled }}
         - --explain-refusals={{ $controller.noNetworkEvents.enabled }}

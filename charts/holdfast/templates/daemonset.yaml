@@ -3,6 +3,9 @@
 {{- $netns := $agent.netnsHostPath -}}
 {{- $network := $agent.nodeNetwork -}}
 {{- $dranet := and .Values.dranet.enabled .Values.dranet.socketHostPath -}}
+{{- $sandboxes := dig "restartSandboxes" "enabled" true $agent -}}
+{{- $ofPlatform := dig (.Values.platform | default "") "runtimeSocketHostPath" "" (.Files.Get "platforms.yaml" | fromYaml) -}}
+{{- $runtime := dig "restartSandboxes" "runtimeSocketHostPath" "" $agent | default $ofPlatform -}}
 {{- $files := (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data -}}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -215,7 +218,43 @@ spec:
               mountPath: /host/proc/sys/net
             {{- end }}
         {{- end }}
+        {{- if $sandboxes }}
+        # Has the runtime restart the pods that have started without Multus. It has no port.
+        - name: sandboxes
+          image: {{ include "holdfast.image" (list . .Values.image) }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/usr/local/bin/holdfast, restart-sandboxes]
+          args:
+            - --conf-dir=/host/etc/cni/net.d
+            - --cache-dir=/host/var/lib/cni
+            - --run-dir=/host/run
+            {{- with $runtime }}
+            - {{ print "--socket=" (base .) | quote }}
+            {{- end }}
+            - --namespace={{ .Release.Namespace }}
+            - --daemonset=holdfast
+          env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+          securityContext: {{- include "holdfast.securityContext" . | nindent 12 }}
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {cpu: 500m, memory: 256Mi}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            {{- include "holdfast.tokenMount" . | nindent 12 }}
+            - {name: cni-conf, mountPath: /host/etc/cni/net.d, readOnly: true}
+            - {name: cni-calls, mountPath: /host/var/lib/cni/results, readOnly: true}
+            - {name: runtime, mountPath: /host/run, readOnly: true}
+        {{- end }}
       volumes:
+        {{- if $sandboxes }}
+        - name: cni-calls
+          hostPath: {path: /var/lib/cni/results, type: DirectoryOrCreate}
+        # A runtime creates its socket anew at each start, so the volume is the directory.
+        - name: runtime
+          hostPath: {path: {{ $runtime | empty | ternary "/run" (dir $runtime) | quote }}, type: DirectoryOrCreate}
+        {{- end }}
         {{- include "holdfast.tokenVolume" . | nindent 8 }}
         {{- include "holdfast.fileVolume" (dict "name" .Values.global.configName "files" $files) | nindent 8 }}
         - name: socket

@@ -119,6 +119,11 @@ rules:
     resourceNames: [holdfast]
     # RBAC allows list and watch by name.
     verbs: [get, list, watch, update]
+  # A pod that is older than the installation is not restarted for its networks.
+  - apiGroups: [apps]
+    resources: [daemonsets]
+    resourceNames: [holdfast]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -33,15 +33,15 @@ func (r Reader) Webhook() *admission.Placer {
 	}}
 }
 
-// ReadInputs returns the objects that decide a pod's node affinity. It reads nothing but the pools while none of them
-// limits its nodes, unless the pod has an added affinity. cachedNode is nil if the caller has no cache of Nodes.
+// ReadInputs returns the objects that decide a pod's node affinity. It reads nothing but the pools while neither they
+// nor the agents are limited to some nodes, unless the pod has an added affinity. cachedNode is nil if the caller has no cache of Nodes.
 func (r Reader) ReadInputs(ctx context.Context, pod *corev1.Pod, cachedNode func(string) (*corev1.Node, bool)) (*affinity.Inputs, error) {
 	facts, err := r.Facts.WithPools(ctx)
 	if err != nil {
 		return nil, err
 	}
 	in := &affinity.Inputs{Facts: facts, Expired: ctx.Done()}
-	if mayBeLimited := affinity.HasAdded(pod) || r.Facts.SomePoolLimitsNodes(); !mayBeLimited || !affinity.Applies(pod) {
+	if mayBeLimited := affinity.HasAdded(pod) || in.Settings.AgentNodes != "" || r.Facts.SomePoolLimitsNodes(); !mayBeLimited || !affinity.Applies(pod) {
 		return in, nil
 	}
 	decoded := affinity.DecodePod(pod, in.Keeping)

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
 
 // maxJudgedWaitingPods limits the pods of a workload whose events are read.
@@ -128,6 +129,7 @@ func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs
 		c.Pools[pool.Name] = pool
 		l.found.Pools = replace(l.found.Pools, view.Pool{Name: pool.Name, Addresses: addresses, Parts: pool.Spec.PerNode})
 	}
+	l.found.Routers = selection.FindRouters(slices.Collect(maps.Values(c.Pools)))
 	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](l.files)
 	for _, reservation := range reservations {
 		addresses, _ := reservation.Spec.Addresses() // The rules have refused an invalid reservation.

@@ -19,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
@@ -254,7 +255,10 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 			p.isIncomplete = true
 		}
 	}
-	// Kept addresses come first, so that their requirement prevails over a contradicting one.
+	if len(interfaces) > 0 { // On another node, the pod would start at once, without its networks.
+		p.require(nodesMatchingSelector(in.agentNodes()), "Holdfast runs only on the nodes with "+in.Settings.AgentNodes)
+	}
+	// Kept addresses come next, so that their requirement prevails over a contradicting one.
 	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
 		for _, i := range interfaces {
 			i.forEachKeptAddress(p.require)
@@ -272,6 +276,15 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		p.preferFreeAddresses(i)
 	}
 	return p
+}
+
+// agentNodes returns the selector of the nodes with an agent, or nil for all nodes.
+func (in *Inputs) agentNodes() *metav1.LabelSelector {
+	set, err := labels.ConvertSelectorToLabelsMap(in.Settings.AgentNodes)
+	if err != nil || len(set) == 0 { // The API server has accepted them in the agents' DaemonSet.
+		return nil
+	}
+	return &metav1.LabelSelector{MatchLabels: set}
 }
 
 // forEachKeptAddress calls use with the nodes of each kept address that still works on some node.

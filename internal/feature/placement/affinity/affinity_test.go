@@ -297,3 +297,19 @@ func TestForgedAnnotationDoesNotRemoveTheAffinityOfAPolicy(t *testing.T) {
 		t.Errorf("the pod is allowed on %s", allowed)
 	}
 }
+
+func TestPodThatNeedsHoldfastGoesOnlyToNodesWithAnAgent(t *testing.T) {
+	in := newInputs(t)
+	in.Settings.AgentNodes = "rack=a"
+	for annotations, want := range map[string]string{
+		`v1.multus-cni.io/default-network: kube-system/lan, ipam.spidernet.io/ippool: '{"ipv4": ["any"]}'`: "a1 a2",
+		`k8s.v1.cni.cncf.io/networks: kube-system/san`:                                                     "a2",
+		`k8s.v1.cni.cncf.io/networks: kube-system/foreign`:                                                 "a1 a2 b1 x",
+		`team: shop`: "a1 a2 b1 x",
+	} {
+		pod, _ := in.Place(parse[corev1.Pod](t, "{metadata: {name: web, namespace: shop, annotations: {"+annotations+"}}}"))
+		if allowed := allowedNodes(t, pod); allowed != want {
+			t.Errorf("with %s, the pod may go to %q, want %q", annotations, allowed, want)
+		}
+	}
+}

@@ -261,7 +261,8 @@ func (in *Inputs) Place(pod *corev1.Pod) (placed *corev1.Pod, warnings []string)
 		if plan.isIncomplete && !isFromOtherCluster {
 			return pod, plan.Warnings
 		}
-		pod = WithoutAddedForPools(pod, in.Pools.List())
+		ofAgents := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{NodeAffinity: in.agentNodes()}}
+		pod = WithoutAddedForPools(pod, append(in.Pools.List(), ofAgents))
 	}
 	placed = plan.AddTo(pod) // This may add warnings.
 	return placed, plan.Warnings
