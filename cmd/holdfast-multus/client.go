@@ -20,8 +20,8 @@ func (s *sandbox) client() *k8sclient.ClientInfo {
 	if err != nil || c == nil {
 		return nil
 	}
-	s.core = c.Client.CoreV1()
-	c.Client, c.NetClient = clientset{c.Client, s}, networkClientset{c.NetClient}
+	s.api = connection{c.Client.CoreV1(), c.NetClient.K8sCniCncfIoV1()}
+	c.Client, c.NetClient = clientset{c.Client, s}, networkClientset{c.NetClient, s}
 	if s.isPlain {
 		c.EventRecorder = nil
 	}
@@ -36,12 +36,8 @@ func (p pods) UpdateStatus(_ context.Context, pod *corev1.Pod, _ metav1.UpdateOp
 	return pod, p.sandbox.writeStatus(pod.Annotations[nadv1.NetworkStatusAnnot])
 }
 
-func (n networks) Get(_ context.Context, name string, options metav1.GetOptions) (network *nadv1.NetworkAttachmentDefinition, err error) {
-	err = patiently(func(ctx context.Context) (err error) {
-		network, err = n.NetworkAttachmentDefinitionInterface.Get(ctx, name, options)
-		return err
-	})
-	return network, err
+func (n networks) Get(_ context.Context, name string, _ metav1.GetOptions) (*nadv1.NetworkAttachmentDefinition, error) {
+	return n.sandbox.readNetwork(n.namespace, name)
 }
 
 // These types lead from Multus' clientsets to the three calls.
@@ -58,12 +54,18 @@ type (
 		coreclient.PodInterface
 		sandbox *sandbox
 	}
-	networkClientset struct{ nadclientset.Interface }
-	networkGroup     struct {
+	networkClientset struct {
+		nadclientset.Interface
+		sandbox *sandbox
+	}
+	networkGroup struct {
 		nadclient.K8sCniCncfIoV1Interface
+		sandbox *sandbox
 	}
 	networks struct {
 		nadclient.NetworkAttachmentDefinitionInterface
+		sandbox   *sandbox
+		namespace string
 	}
 )
 
@@ -76,9 +78,9 @@ func (g coreGroup) Pods(namespace string) coreclient.PodInterface {
 }
 
 func (c networkClientset) K8sCniCncfIoV1() nadclient.K8sCniCncfIoV1Interface {
-	return networkGroup{c.Interface.K8sCniCncfIoV1()}
+	return networkGroup{c.Interface.K8sCniCncfIoV1(), c.sandbox}
 }
 
 func (g networkGroup) NetworkAttachmentDefinitions(namespace string) nadclient.NetworkAttachmentDefinitionInterface {
-	return networks{g.K8sCniCncfIoV1Interface.NetworkAttachmentDefinitions(namespace)}
+	return networks{g.K8sCniCncfIoV1Interface.NetworkAttachmentDefinitions(namespace), g.sandbox, namespace}
 }

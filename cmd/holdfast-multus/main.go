@@ -7,8 +7,8 @@
 //
 // Configuration, cache and errors are Multus' own, so either program can end the sandboxes of the other.
 //
-// The pod that Multus gets has only a name, a UID and annotations. Before you take another version of the library, read
-// what it uses of a pod. The tests count its requests.
+// The pod that Multus gets has only a name, a UID and annotations, unless a network has devices. Before you take another
+// version of the library, read what it uses of a pod. The tests count its requests.
 package main
 
 import (
@@ -61,8 +61,9 @@ func add(args *skel.CmdArgs) error {
 
 // del leaves Multus its own client if it has to ask the API server. The short deadlines of that client let a sandbox
 // end during an outage.
-func del(args *skel.CmdArgs) error {
+func del(args *skel.CmdArgs) (err error) {
 	s := newSandbox(args)
+	defer func() { s.settleRecord(err) }()
 	if s.isPlain || s.isRecorded() {
 		return multus.CmdDel(args, nil, s.client())
 	}

@@ -265,9 +265,19 @@ func TestStaticPodGetsItsStatusOnItsMirror(t *testing.T) {
 	n.hasStatus("static", "10.6.0.1")
 }
 
-func TestPodWaitsForItsStatusOnANodeWithoutTheBacklog(t *testing.T) {
+func TestPodWithoutANetworkNeedsNoAPIServerAfterABoot(t *testing.T) {
 	n := newNode(t)
 	n.must(os.Remove(string(n.backlog)))
+	n.must(n.add(n.pod("plain")))
+	n.sent(0)
+	n.deliver(0)
+	n.hasStatus("plain", "10.6.0.1")
+}
+
+func TestPodWaitsForItsStatusIfTheBacklogCannotBeWritten(t *testing.T) {
+	n := newNode(t)
+	n.must(os.Remove(string(n.backlog)))
+	n.must(os.WriteFile(string(n.backlog), nil, 0o600))
 	n.must(n.add(n.pod("plain")))
 	n.sent(0, patchStatus)
 	n.hasStatus("plain", "10.6.0.1")

@@ -3,41 +3,33 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
-	"path/filepath"
-	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/containernetworking/cni/pkg/skel"
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	nadutils "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/utils"
 	"gopkg.in/k8snetworkplumbingwg/multus-cni.v4/pkg/k8sclient"
 	multustypes "gopkg.in/k8snetworkplumbingwg/multus-cni.v4/pkg/types"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	utilnet "k8s.io/apimachinery/pkg/util/net"
-	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/network/networkstatus"
 )
 
 const (
-	// patience is how long a pod waits for the answer to one request.
-	patience                 = 10 * time.Second
 	defaultNetworkAnnotation = "v1.multus-cni.io/default-network"
+	// resourceAnnotation marks a network whose interfaces are devices of the pod.
+	resourceAnnotation = "k8s.v1.cni.cncf.io/resourceName"
 )
 
 // config is the part of Multus' configuration that this program reads itself. Package cniconf adds the backlog,
-// and the capability for which a runtime passes the annotations.
+// the first directory of networks, and the capability for which a runtime passes the annotations.
 type config struct {
-	Kubeconfig, CNIDir, ClusterNetwork string
-	StatusBacklog                      networkstatus.Backlog
-	RuntimeConfig                      struct {
+	Kubeconfig, CNIDir, ClusterNetwork, FirstConfDir string
+	StatusBacklog                                    networkstatus.Backlog
+	RuntimeConfig                                    struct {
 		Annotations map[string]string `json:"io.kubernetes.cri.pod-annotations"`
 	}
 }
@@ -49,9 +41,11 @@ type sandbox struct {
 	// pod is from the runtime. If that has passed no annotations, it is nil until Multus asks for it.
 	pod     *corev1.Pod
 	readErr error
+	// isWhole is set if the pod has its spec and status.
+	isWhole bool
 	// isPlain is set if neither the runtime's pod nor the configuration names a network.
 	isPlain bool
-	core    coreclient.CoreV1Interface
+	api     connection
 }
 
 // newSandbox leaves it to Multus to report bad input.
@@ -76,7 +70,7 @@ func newSandbox(args *skel.CmdArgs) *sandbox {
 
 // isRecorded reports whether a DEL needs nothing but the runtime's pod and Multus' record of the ADD.
 func (s *sandbox) isRecorded() bool {
-	_, err := os.Stat(filepath.Join(s.CNIDir, s.id))
+	_, err := os.Stat(s.recordPath())
 	return s.pod != nil && err == nil
 }
 
@@ -95,15 +89,55 @@ func (s *sandbox) withoutNamedNetworks() *sandbox {
 // readPod answers all of Multus' reads of the pod with at most one request.
 func (s *sandbox) readPod() (*corev1.Pod, error) {
 	if s.pod == nil && s.readErr == nil {
-		s.readErr = patiently(func(ctx context.Context) error {
-			pod, err := s.core.Pods(s.namespace).Get(ctx, s.podName, metav1.GetOptions{})
-			if err == nil {
-				s.pod = pod
-			}
-			return err
-		})
+		s.pod, s.readErr = s.fetchPod()
+		s.isWhole = true
 	}
 	return s.pod, s.readErr
+}
+
+func (s *sandbox) fetchPod() (*corev1.Pod, error) {
+	pod, err := ask(s, func(ctx context.Context, c connection) (*corev1.Pod, error) {
+		return c.core.Pods(s.namespace).Get(ctx, s.podName, metav1.GetOptions{})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return pod, nil
+}
+
+// completePod adds spec and status to the pod that Multus has, because they name its devices of Dynamic Resource
+// Allocation. A static pod has none, and may have no mirror yet.
+func (s *sandbox) completePod() error {
+	if s.isWhole || s.pod == nil || k8sclient.IsStaticPod(s.pod) {
+		return nil
+	}
+	stored, err := s.fetchPod()
+	if err != nil {
+		return fmt.Errorf("read the devices of the pod: %w", err)
+	}
+	if stored.UID != s.pod.UID {
+		return fmt.Errorf("pod %s/%s has been replaced", s.namespace, s.podName)
+	}
+	s.pod.Spec, s.pod.Status, s.isWhole = stored.Spec, stored.Status, true
+	return nil
+}
+
+// readNetwork returns a network's definition, and prepares what Multus needs next for it.
+func (s *sandbox) readNetwork(namespace, name string) (*nadv1.NetworkAttachmentDefinition, error) {
+	network, err := ask(s, func(ctx context.Context, c connection) (*nadv1.NetworkAttachmentDefinition, error) {
+		return c.networks.NetworkAttachmentDefinitions(namespace).Get(ctx, name, metav1.GetOptions{})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if network.Spec.Config == "" { // Multus looks in its one directory if this one lacks the file.
+		file, _ := nadutils.GetCNIConfigFromFile(name, s.FirstConfDir)
+		network.Spec.Config = string(file)
+	}
+	if metav1.HasAnnotation(network.ObjectMeta, resourceAnnotation) {
+		return network, s.completePod()
+	}
+	return network, nil
 }
 
 // writeStatus leaves the status of a plain pod to the backlog, if the node has one. Other pods wait for theirs: Holdfast
@@ -117,33 +151,8 @@ func (s *sandbox) writeStatus(value string) error {
 		return nil
 	}
 	_ = s.StatusBacklog.Forget(s.podUID) // A backlog that cannot be read is not delivered either.
-	return patiently(func(ctx context.Context) error { return status.Write(ctx, s.core.RESTClient()) })
-}
-
-// patiently repeats a request while the API server is away. Multus' contexts are too short, so it has its own.
-func patiently(request func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(100*time.Millisecond), backoff.WithMaxInterval(time.Second))
-	var last error
-	_ = backoff.Retry(func() error {
-		if last = request(ctx); isAway(last) {
-			return last
-		}
-		return nil
-	}, backoff.WithContext(pauses, ctx))
-	if isAway(last) {
-		// The error is not wrapped, so that Multus does not begin to repeat the request itself.
-		return fmt.Errorf("no answer from the API server within %s: %v", patience, last)
-	}
-	return last
-}
-
-// isAway reports whether an error comes from an API server that is down, overloaded or restarting.
-func isAway(err error) bool {
-	var status *apierrors.StatusError
-	if errors.As(err, &status) {
-		return status.ErrStatus.Code >= http.StatusInternalServerError || apierrors.IsTooManyRequests(err)
-	}
-	return errors.As(err, new(*net.OpError)) || utilnet.IsProbableEOF(err) || utilnet.IsHTTP2ConnectionLost(err) || utilnet.IsTimeout(err)
+	_, err := ask(s, func(ctx context.Context, c connection) (any, error) {
+		return nil, status.Write(ctx, c.core.RESTClient())
+	})
+	return err
 }

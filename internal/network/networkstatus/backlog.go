@@ -42,6 +42,10 @@ func (b Backlog) Put(pod, sandbox string, s Status) error {
 	if err != nil {
 		return err
 	}
+	// After a boot, a static pod can start before the kubelet has made the directory for Multus' pod.
+	if err := os.MkdirAll(string(b), 0o755); err != nil {
+		return err
+	}
 	if err := b.Forget(pod); err != nil {
 		return err
 	}
@@ -72,7 +76,7 @@ func (b Backlog) remove(name string) error { return os.RemoveAll(filepath.Join(s
 func (b Backlog) Deliver(ctx context.Context, connect func() (rest.Interface, error), log *slog.Logger) {
 	failures := flowcontrol.NewBackOff(firstRetry, lastRetry)
 	for clock.Sleep(ctx, pollPeriod, nil) {
-		files, _ := os.ReadDir(string(b)) // Without the directory, the plugin writes each status itself.
+		files, _ := os.ReadDir(string(b)) // The plugin makes a missing directory.
 		var round errgroup.Group
 		round.SetLimit(concurrentWrites)
 		for _, f := range files {

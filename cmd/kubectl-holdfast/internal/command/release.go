@@ -105,6 +105,7 @@ func (s *cliSession) releaseAddress(ctx context.Context, addr netip.Addr, withOt
 func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressRecords) (releasePlan, error) {
 	a := records.DescribeAddresses(records.Addresses...)[0]
 	pod, isKeptByEndpoint := a.Namespace+"/"+a.Pod, a.Awaited || a.Retained
+	_, isLeased := records.BlockOf(a.Address).LesseeOf(a.Address)
 	switch {
 	case a.State == inventory.Free:
 		return releasePlan{}, errors.New("it is free already")
@@ -119,7 +120,7 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 	case a.Wanted:
 		return releasePlan{}, fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
 			a.KeptBy, selection.RenumberCommand(cmp.Or(a.Namespace, "default"), a.Address))
-	case a.Node == "":
+	case !isLeased:
 		return releasePlan{}, fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
 	reason, err := r.ReleaseAddressOnNode(ctx, a.Node, a.Address, true)

@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -48,5 +50,20 @@ func TestAddressOfSeveralPodsIsThatOfThePodInItsPin(t *testing.T) {
 	r.Pods["shop/old"] = &view.Pod{Pod: &corev1.Pod{}}
 	if got := r.DescribeAddresses(addr)[0]; got.State != AssignedToPod || got.Pod != "old" || got.Retained || got.KeptBy != "pod shop/old, until it ends" {
 		t.Errorf("the answer is %+v", got)
+	}
+}
+
+func TestAddressFromAnotherIPAMIsOnTheNodeOfItsPod(t *testing.T) {
+	addr := netip.MustParseAddr("10.6.0.7")
+	for kind, pod := range map[string]string{"": "db-0", lease.KindPod: "db-0", identity.KindMachine: "launcher"} {
+		r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "db-0", Interface: "eth0", Kind: kind})
+		r.setEndpoint(lease.Endpoint{Namespace: "shop", Pod: "db-0", PodUID: "u", Sticky: kind != lease.KindPod, Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}}})
+		if got := r.DescribeAddresses(addr)[0]; got.Node != "" {
+			t.Errorf("%q without a pod: the answer is %+v", kind, got)
+		}
+		r.Pods["shop/"+pod] = &view.Pod{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod, UID: "u"}, Spec: corev1.PodSpec{NodeName: "worker"}}}
+		if got := r.DescribeAddresses(addr)[0]; got.State != AssignedToPod || got.Node != "worker" {
+			t.Errorf("%q: the answer is %+v", kind, got)
+		}
 	}
 }

@@ -68,7 +68,7 @@ type AddressDescription struct {
 	Namespace string `json:"namespace,omitempty"`
 	Pod       string `json:"pod,omitempty"`
 	Interface string `json:"interface,omitempty"`
-	// Node is the node that leases the address.
+	// Node is the node that leases the address or, without a lease, that of its pod.
 	Node string `json:"node,omitempty"`
 	// Since is when the address entered its current state.
 	Since time.Time `json:"since,omitzero"`
@@ -271,6 +271,9 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 		a.State = StateUnknown
 	case runs:
 		a.State, a.Pod = AssignedToPod, bearer
+		if pod := v.Pods[h.Namespace+"/"+bearer]; a.Node == "" && pod != nil { // No node leases an address from another IPAM.
+			a.Node = pod.Spec.NodeName
+		}
 	default:
 		a.State = KeptForOwnersNextPod
 	}
