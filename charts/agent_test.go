@@ -62,6 +62,11 @@ func agentClaims(t *testing.T, c *chart) {
 	claim(t, "the detection of IP conflicts can be switched on", func(t *testing.T) {
 		equal(t, "enableIPConflictDetection", c.render(t, "ipam.enableIPConflictDetection=true").conf(t).EnableIPConflictDetection, true)
 	})
+	claim(t, "only their own value turns the probes off", func(t *testing.T) {
+		for value, want := range map[string]bool{"ipam.enableIPConflictDetection=false": true, "ipam.probeAddresses=false": false} {
+			equal(t, value, file[map[string]bool](t, c.render(t, value), agentConfig, "probes.yml"), map[string]bool{"probeAddresses": want})
+		}
+	})
 	claim(t, "the detection of gateways can be switched on", func(t *testing.T) {
 		equal(t, "enableGatewayDetection", c.render(t, "ipam.enableGatewayDetection=true").conf(t).EnableGatewayDetection, true)
 	})

@@ -160,6 +160,7 @@ type plugin struct {
 		Type     string `json:"type"`
 		Socket   string `json:"ipam_unix_socket_path"`
 		Announce *bool  `json:"announce"`
+		IsNext   bool   `json:"coordinator_is_next"`
 	} `json:"ipam"`
 }
 
@@ -220,6 +221,10 @@ func cniClaims(t *testing.T, c *chart) {
 	claim(t, "the IPAM leaves announcing only to a coordinator", func(t *testing.T) {
 		equal(t, "announce", c.render(t, macvlan).defaultNetwork(t).plugin(t, "macvlan").IPAM.Announce, new(false))
 		equal(t, "announce", c.render(t, macvlan, "cni.coordinator=false").defaultNetwork(t).plugin(t, "macvlan").IPAM.Announce, nil)
+	})
+	claim(t, "the IPAM leaves the end of its probe only to a coordinator", func(t *testing.T) {
+		equal(t, "coordinator_is_next", c.render(t, macvlan).defaultNetwork(t).plugin(t, "macvlan").IPAM.IsNext, true)
+		equal(t, "coordinator_is_next", c.render(t, macvlan, "cni.coordinator=false").defaultNetwork(t).plugin(t, "macvlan").IPAM.IsNext, false)
 	})
 	claim(t, "macvlan can do without the coordinator", func(t *testing.T) {
 		equal(t, "plugins", c.render(t, macvlan, "cni.coordinator=false").defaultNetwork(t).types(), []string{"macvlan"})

@@ -77,7 +77,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 			awaitJob + "/await-agents":              only(),
 			certificateJob + "/webhook-certificate": only(),
 			// This container restores the network of the node and of its pods.
-			agent + "/node-network": only("NET_ADMIN", "NET_BROADCAST", "SYS_ADMIN"),
+			agent + "/node-network": only("NET_ADMIN", "NET_BROADCAST", "NET_RAW", "SYS_ADMIN"),
 			// These containers write to the CNI directories, which may have any owner.
 			agent + "/install-cni": only("DAC_OVERRIDE"),
 			multus + "/multus":     only("DAC_OVERRIDE"),

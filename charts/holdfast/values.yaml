@@ -87,9 +87,11 @@ ipam:
   # changed to another pool: "keep" its address, or "switch" to one of that
   # pool.
   statefulSetPoolChange: keep
-  # Probe by ARP and NDP whether an external host uses an address before a pod gets it (0.3 s for
-  # each interface). After a conflict, a stateless pod gets another address, and a StatefulSet's
-  # pod waits for its own.
+  # Ask the link by ARP and NDP whether another host has a pod's address, before the pod starts and
+  # while it runs. If false, a pod takes an address whoever has it.
+  probeAddresses: true
+  # Give every pod the long probe, which takes 0.3 s for each interface. If false, most pods get
+  # the quick one.
   enableIPConflictDetection: false
   # Probe the pool's gateway, and start no pod while it does not answer.
   enableGatewayDetection: false

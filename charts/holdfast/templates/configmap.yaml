@@ -34,6 +34,8 @@ data:
     routedNetwork: {{ include "holdfast.routedNetwork" . | quote }}
     sharedNamespaces: {{ .Values.multus.sharedNamespaces | default list | join "," | quote }}
     podResourceInject: {{ .Values.spiderpoolController.podResourceInject.enabled }}
+  probes.yml: |
+    probeAddresses: {{ .Values.ipam.probeAddresses }}
   subnets.yml: |
     {{- include "holdfast.subnets" . | nindent 4 }}
   # Only `kubectl holdfast why` reads this file.

@@ -226,6 +226,9 @@ func breaches() []breach {
 		{"a pod with the address of a node", "no pod has a host's address", func(s *stored) {
 			s.fromStatus, s.Nodes[0].Object = true, &corev1.Node{Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: "10.6.0.3"}}}}
 		}},
+		{"a host that answers for a pod's address", "one address, one holder on the wire", func(s *stored) {
+			s.Nodes[0].Journal[0].UsedBy = "52:54:00:12:34:56"
+		}},
 		{"an invalid pool", "everything is seen", func(s *stored) { s.Pools[0].Spec.IPs[0] = "all" }},
 		{"an invalid endpoint", "everything is seen", func(s *stored) { s.Endpoints[0].Status.Current.IPs[0].IPv4 = "any" }},
 		{"an address leased twice", "one address, one lessee", func(s *stored) {

@@ -15,7 +15,7 @@ import (
 )
 
 // Config is the configuration of agents and controllers. It is read once at start from the ConfigMap's files
-// conf.yml, settings.yml and subnets.yml. A setting that also exists in Spiderpool has the same key here.
+// conf.yml and the files beside it. A setting that also exists in Spiderpool has the same key here.
 type Config struct {
 	// EnableIPv4 and EnableIPv6 turn an IP family on or off for the whole cluster.
 	EnableIPv4 bool `json:"enableIPv4"`
@@ -130,23 +130,25 @@ func DefaultConfig() Config {
 	}
 }
 
-// These files are beside conf.yml. settingsFile has further keys of [Config], and subnetsFile has [Config.Subnets].
+// These files are beside conf.yml. subnetsFile has [Config.Subnets], and the others have further keys of [Config].
 const (
 	settingsFile = "settings.yml"
+	probesFile   = "probes.yml"
 	subnetsFile  = "subnets.yml"
 )
 
-// LoadConfig reads the file at path, and the other two files beside it if they exist; an empty path
+// LoadConfig reads the file at path, and the other files beside it if they exist; an empty path
 // gives the defaults. It returns an error for an unknown key or an invalid value.
 func LoadConfig(path string) (Config, error) {
 	c := DefaultConfig()
 	if path == "" {
 		return c, nil
 	}
+	beside := func(name string) string { return filepath.Join(filepath.Dir(path), name) }
 	for _, f := range []struct {
 		path string
 		into any
-	}{{path, &c}, {filepath.Join(filepath.Dir(path), settingsFile), &c}, {filepath.Join(filepath.Dir(path), subnetsFile), &c.Subnets}} {
+	}{{path, &c}, {beside(settingsFile), &c}, {beside(probesFile), &c}, {beside(subnetsFile), &c.Subnets}} {
 		text, err := os.ReadFile(f.path)
 		if errors.Is(err, os.ErrNotExist) && f.path != path {
 			continue
