@@ -47,6 +47,8 @@ type Cluster struct {
 	NamespaceLabels map[string]map[string]string
 	// Journals holds, by node name, the journals of the agents that answered.
 	Journals map[string][]JournalEntry
+	// SilentNodes has the nodes whose agent was asked for its journal, and is missing or did not answer.
+	SilentNodes []string
 }
 
 // Pod is a pod. Decoded is the zero value if the pod cannot have addresses.

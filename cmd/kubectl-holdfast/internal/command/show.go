@@ -173,7 +173,7 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 		return nil, err
 	}
 	switch a := records.DescribeAddresses(records.Addresses...)[0]; {
-	case a.State == inventory.StateUnknown && len(records.Warnings) > 0:
+	case a.State == inventory.StateUnknown && !slices.Contains(records.SilentNodes, a.Node) && len(records.Warnings) > 0:
 		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Warnings, "; "))
 	case a.State == inventory.Free && len(a.Pools) == 0 && records.Pools != nil:
 		return nil, fmt.Errorf("%s %w", a.Address, errInNoPool)

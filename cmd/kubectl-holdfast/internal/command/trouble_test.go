@@ -54,6 +54,11 @@ func TestNodeThatIsDownIsNamedWithItsAddresses(t *testing.T) {
 			t.Errorf("%s: %s", line, printed)
 		}
 	}
+	for _, line := range []string{"show " + addr.String(), "show pool/down"} {
+		if printed := c.says(line, 0, "unknown", "down-a"); strings.Contains(printed, "next pod") {
+			t.Errorf("%s: %s", line, printed)
+		}
+	}
 	c.podOf("ReplicaSet", "app-b", "app-b-1", "b", sound.name, asks)
 	c.runs(next.Name, addr)
 	c.says("why app-b-1", 1, "rolling update")

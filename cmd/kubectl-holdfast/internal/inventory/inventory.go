@@ -174,6 +174,8 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 		v.fillFromPin(&a, holders[pin].Holder)
 	case !hasJournal && v.fillFromPod(&a):
 	case v.Blocks == nil:
+	case slices.Contains(v.SilentNodes, a.Node): // The sandbox of a deleted pod may still have the address.
+		a.KeptBy = "node " + a.Node + ", whose agent does not answer"
 	case a.Node != "":
 		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", for its next pod"
 	default:

@@ -2,6 +2,7 @@ package reader
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -161,6 +162,7 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string)
 		if l.askedNodes.Insert(node); agents[node] != nil {
 			asked = append(asked, agents[node])
 		} else {
+			l.found.SilentNodes = append(l.found.SilentNodes, node)
 			l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
 		}
 	}
@@ -168,14 +170,18 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string)
 		entries, err := l.fetchJournal(ctx, agent)
 		if err != nil {
 			l.addWarning(err)
-			return
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.found.Journals == nil {
-			l.found.Journals = map[string][]view.JournalEntry{}
+		switch _, isForbidden := errors.AsType[*forbiddenError](err); {
+		case isForbidden:
+		case err != nil:
+			l.found.SilentNodes = append(l.found.SilentNodes, agent.Spec.NodeName)
+		case l.found.Journals == nil:
+			l.found.Journals = map[string][]view.JournalEntry{agent.Spec.NodeName: entries}
+		default:
+			l.found.Journals[agent.Spec.NodeName] = entries
 		}
-		l.found.Journals[agent.Spec.NodeName] = entries
 	})
 }
 
