@@ -12,8 +12,6 @@ import (
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
@@ -39,11 +37,8 @@ const (
 	// backoffAfterCiliumRename is the delay before Multus' configuration file is written again after Cilium has
 	// renamed the file to disable it.
 	backoffAfterCiliumRename = time.Minute
-	// secondRemovalDelay is the time between the two removals of Multus' files at uninstall. Istio's installer
-	// may have read a file just before the first removal, and writes it again just after.
-	secondRemovalDelay = time.Second
-	// shutdownRequestTimeout limits the API request that checks at shutdown whether Multus was uninstalled.
-	// The request has to finish before the kubelet kills the container.
+	// shutdownRequestTimeout limits the API requests that check at shutdown whether another pod follows.
+	// They have to finish before the kubelet kills the container.
 	shutdownRequestTimeout = 3 * time.Second
 )
 
@@ -89,8 +84,8 @@ type MultusOptions struct {
 // Multus, so the node keeps what it has until the new plugin has passed a trial, and for as long as it has the
 // Multus of another installation.
 //
-// At the end, the configuration is removed only if Multus was uninstalled. Otherwise it stays for the DaemonSet's
-// next pod: without it, the runtime would use the next configuration, and pods would start in the wrong network.
+// At the end, the configuration is removed only if no pod of the DaemonSet follows. Otherwise it stays for the
+// next one: without it, the runtime would use the next configuration, and pods would start in the wrong network.
 //
 // The Multus plugin's token is bound to the Node and not to a pod, so that other pods can start while the
 // Multus pod is replaced. The API server lets the token write only to pods on that Node.
@@ -115,7 +110,7 @@ func MaintainMultusConf(ctx context.Context, o MultusOptions) {
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownRequestTimeout)
 		defer cancel()
-		if err := k.removeIfUninstalled(ctx); err != nil {
+		if err := k.removeUnlessPodFollows(ctx); err != nil {
 			o.Log.Warn("Multus' configuration stays", "err", err)
 		}
 		return
@@ -265,20 +260,6 @@ func readNewestConf(dir string) (name string, conf []byte, err error) {
 	return name, conf, err
 }
 
-// removeConf removes Multus from the node's configurations.
-func (k *multusFileKeeper) removeConf() error {
-	advice, err := k.files.Remove()
-	if advice != "" {
-		k.Log.Warn("the node's CNI configuration needs attention", "problem", advice)
-	}
-	if err != nil || advice == "" {
-		return err
-	}
-	time.Sleep(secondRemovalDelay)
-	_, err = k.files.Remove()
-	return err
-}
-
 // renewTokens requests two new tokens for the Multus plugin's service account: one that is bound to the Node,
 // and one that stays valid if the Node is deleted.
 func (k *multusFileKeeper) renewTokens(ctx context.Context, now time.Time) error {
@@ -373,39 +354,4 @@ func (k *multusFileKeeper) configWithToken(token string) (*rest.Config, error) {
 	authority, err := os.ReadFile(api.CAFile)
 	api.CAFile, api.CAData = "", authority
 	return api, err
-}
-
-// removeIfUninstalled removes the configuration from the node if Multus was uninstalled.
-func (k *multusFileKeeper) removeIfUninstalled(ctx context.Context) error {
-	if !k.ownsNode || k.Keep {
-		return nil
-	}
-	api, err := k.configWithToken(k.unboundToken)
-	if err != nil {
-		return err
-	}
-	client, err := newRESTClient(api)
-	if err != nil {
-		return err
-	}
-	answer, err := client.Get().AbsPath("/apis/apps/v1/namespaces", k.Namespace, "daemonsets", k.DaemonSet).DoRaw(ctx)
-	if gone, err := responseMeansMultusUninstalled(answer, err); err != nil || !gone {
-		return err
-	}
-	return k.removeConf()
-}
-
-// responseMeansMultusUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus
-// was uninstalled. The errors Unauthorized and Forbidden mean that too, because the service account and its
-// permissions are deleted with the DaemonSet. The end of this pod cannot cause them, because the request's
-// token is not bound to the pod. Other errors, except NotFound, prove nothing and are returned.
-func responseMeansMultusUninstalled(answer []byte, err error) (bool, error) {
-	if apierrors.IsNotFound(err) || apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) {
-		return true, nil
-	}
-	var set metav1.PartialObjectMetadata
-	if err == nil {
-		err = json.Unmarshal(answer, &set)
-	}
-	return set.DeletionTimestamp != nil, err
 }

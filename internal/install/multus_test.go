@@ -18,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -122,22 +123,42 @@ func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
 	}
 	n.updated(t)
 	n.has(t, "00-multus.conflist")
-	if err := n.removeIfUninstalled(t.Context()); err != nil {
+	if err := n.removeUnlessPodFollows(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t, "00-multus.conflist")
 
 	n.uninstall(t)
 	n.Keep = true
-	if err := n.removeIfUninstalled(t.Context()); err != nil {
+	if err := n.removeUnlessPodFollows(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t, "00-multus.conflist")
 	n.Keep = false
-	if err := n.removeIfUninstalled(t.Context()); err != nil {
+	if err := n.removeUnlessPodFollows(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t)
+}
+
+func TestNodeThatLeavesTheDaemonSetGoesBackToItsOwnNetwork(t *testing.T) {
+	n := newNode(t)
+	n.Keep = true // That is for an uninstall.
+	write(t, filepath.Join(n.From, "00-multus.conflist"), fmt.Sprintf(`{"name":"n","plugins":[{"type":"multus","kubeconfig":%q}]}`, n.Kubeconfig))
+	n.updated(t)
+	endsOn := func(os string, want ...string) {
+		t.Helper()
+		patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%q}}}`, corev1.LabelOSStable, os)
+		apitest.Must[*corev1.Node](t)(n.admin.CoreV1().Nodes().Patch(t.Context(), n.Node, types.MergePatchType, patch, metav1.PatchOptions{}))
+		if err := n.removeUnlessPodFollows(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n.has(t, want...)
+	}
+	endsOn("other", "00-multus.conflist")
+	write(t, filepath.Join(n.ConfDir, "10-cluster.conflist"), `{"cniVersion":"0.3.1","name":"cluster","plugins":[{"type":"ptp"}]}`)
+	endsOn("linux", "00-multus.conflist", "10-cluster.conflist")
+	endsOn("other", "10-cluster.conflist")
 }
 
 // Installers of service meshes write themselves into the first configuration of the node, behind Multus.
@@ -216,10 +237,10 @@ func TestTokenIsRenewedWhileTheOldOneIsValid(t *testing.T) {
 }
 
 func TestUnreachableServerDoesNotUninstall(t *testing.T) {
-	if gone, err := responseMeansMultusUninstalled(nil, errors.New("connection refused")); gone || err == nil {
-		t.Errorf("gone %v, %v", gone, err)
+	if _, err := decodeInstalledDaemonSet(nil, errors.New("connection refused")); err == nil {
+		t.Error("the DaemonSet counts as gone")
 	}
-	if gone, err := responseMeansMultusUninstalled([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
-		t.Errorf("gone %v, %v, want that a DaemonSet on its way out is gone", gone, err)
+	if set, err := decodeInstalledDaemonSet([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); set != nil || err != nil {
+		t.Errorf("got %v, %v, want that a DaemonSet on its way out is gone", set, err)
 	}
 }

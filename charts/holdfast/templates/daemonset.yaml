@@ -3,9 +3,9 @@
 {{- $netns := $agent.netnsHostPath -}}
 {{- $network := $agent.nodeNetwork -}}
 {{- $dranet := and .Values.dranet.enabled .Values.dranet.socketHostPath -}}
-{{- $sandboxes := dig "restartSandboxes" "enabled" true $agent -}}
+{{- $sandboxes := $agent.restartSandboxes.enabled -}}
 {{- $ofPlatform := dig (.Values.platform | default "") "runtimeSocketHostPath" "" (.Files.Get "platforms.yaml" | fromYaml) -}}
-{{- $runtime := dig "restartSandboxes" "runtimeSocketHostPath" "" $agent | default $ofPlatform -}}
+{{- $runtime := $agent.restartSandboxes.runtimeSocketHostPath | default $ofPlatform -}}
 {{- $files := (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data -}}
 apiVersion: apps/v1
 kind: DaemonSet

@@ -62,6 +62,7 @@ subjects:
   {{- end }}
 ---
 # A pod of the DaemonSet finds out whether the account of another Multus on its node still exists, and reports that Multus.
+# At its end, it finds out whether its node has left the DaemonSet.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -69,7 +70,7 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 rules:
   - apiGroups: [""]
-    resources: [serviceaccounts]
+    resources: [nodes, serviceaccounts]
     verbs: [get]
   - apiGroups: [""]
     resources: [events]
