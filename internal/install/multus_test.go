@@ -18,7 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
+	apitypes "k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -149,7 +149,7 @@ func TestNodeThatLeavesTheDaemonSetGoesBackToItsOwnNetwork(t *testing.T) {
 	endsOn := func(os string, want ...string) {
 		t.Helper()
 		patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%q}}}`, corev1.LabelOSStable, os)
-		apitest.Must[*corev1.Node](t)(n.admin.CoreV1().Nodes().Patch(t.Context(), n.Node, types.MergePatchType, patch, metav1.PatchOptions{}))
+		apitest.Must[*corev1.Node](t)(n.admin.CoreV1().Nodes().Patch(t.Context(), n.Node, apitypes.MergePatchType, patch, metav1.PatchOptions{}))
 		if err := n.removeUnlessPodFollows(t.Context()); err != nil {
 			t.Fatal(err)
 		}

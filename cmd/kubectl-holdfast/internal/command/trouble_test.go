@@ -54,7 +54,7 @@ func TestNodeThatIsDownIsNamedWithItsAddresses(t *testing.T) {
 			t.Errorf("%s: %s", line, printed)
 		}
 	}
-	for _, line := range []string{"show " + addr.String(), "show pool/down"} {
+	for _, line := range []string{"show " + addr, "show pool/down"} {
 		if printed := c.says(line, 0, "unknown", "down-a"); strings.Contains(printed, "next pod") {
 			t.Errorf("%s: %s", line, printed)
 		}
