@@ -44,10 +44,13 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 	if err != nil {
 		return nil, err
 	}
-	if len(entries) == 0 {
+	// Only the pod shows whether a guest still runs on another node, or another host may have its address.
+	if len(entries) == 0 || pod == nil && entries[0].Identity().Holder().Kind == lease.HolderMachine {
 		if pod, err = a.getPodAllowedNewAddresses(ctx, q, pod); err != nil {
 			return nil, err
 		}
+	}
+	if len(entries) == 0 {
 		pod.Identity = a.identityByKeptName(ctx, pod)
 		x, err := a.newAddition(ctx, q, r, pod)
 		if err != nil {
@@ -93,9 +96,6 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
 	if pod == nil {
-		if result.Machine {
-			result.SkipProbes() // Only the pod shows whether the guest still runs on another node.
-		}
 		return result, nil
 	}
 	for _, f := range a.features {

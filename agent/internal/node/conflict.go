@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -80,7 +81,11 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 	addrs := slices.SortedFunc(maps.Keys(usedBy), netip.Addr.Compare)
 	held := a.lessee.Where(matchAttachment(q.Attachment))
 	defer a.assignments.ExplainReleases(assignment.ByConflict, matchAttachment(q.Attachment))()
-	aside, err := a.lessee.SetAside(ctx, sandboxOf(q.Attachment), usedBy, a.config.ConflictRest.Duration)
+	var aside bool
+	hasRun, err := a.hasIdentityRunWith(ctx, held, addrs)
+	if err == nil && !hasRun {
+		aside, err = a.lessee.SetAside(ctx, sandboxOf(q.Attachment), usedBy, a.config.ConflictRest.Duration)
+	}
 	if errors.Is(err, lease.ErrNotHeld) {
 		return nil, &cni.Error{
 			Code:    uint(cnitypes.ErrInternal),
@@ -108,6 +113,19 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 			"IP conflict on %s: %s is used by another host, with MAC address %s. %s", q.Interface, addr, usedBy[addr], advice)
 	}
 	return result, nil
+}
+
+// hasIdentityRunWith asks the API server before an identity loses an address. The journal learns that a pod has run
+// only from a DEL, and takes the cache's word for it then. A pod that is gone may have run.
+func (a *Agent) hasIdentityRunWith(ctx context.Context, held []lease.Entry, addrs []netip.Addr) (bool, error) {
+	if !slices.ContainsFunc(held, func(e lease.Entry) bool { return e.Sticky && e.Replaceable() }) {
+		return false, nil
+	}
+	pod, err := a.pods.FetchPodOfEntry(ctx, held[0])
+	if !a.pods.IsLocalWithUID(pod, held[0].Owner.PodUID) {
+		return true, err
+	}
+	return slices.ContainsFunc(cluster.ReportedAddresses(pod), func(r lease.EndpointAddress) bool { return slices.Contains(addrs, r.Addr) }), nil
 }
 
 // referenceTo returns the object of an event about a pod that the runtime has named.
