@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -263,6 +264,7 @@ func (h *sim) surround(n *simNode, a *simAgent) node.Surroundings {
 		Pods: a.pods.informer(), Node: own.informer(), Pools: a.pools.informer(), ReservedIPs: a.reserved.informer(), Namespaces: spaces.informer(),
 		Coordinators:    newSimCache("spidercoordinators", func(*v2beta1.SpiderCoordinator) bool { return true }).informer(),
 		FindInSandboxes: func(_ context.Context, addrs []netip.Addr) ([]netip.Addr, error) { return h.findOn(n, addrs), nil },
+		WithdrawAddress: func(_ context.Context, at nodenet.Attachment) error { return h.withdrawOn(n, a, at) },
 		Boot:            filepath.Base(n.netns),
 	}
 }

@@ -26,6 +26,8 @@ type simSandbox struct {
 	nodeUID   string // of the Node as its agent knew it
 	begun     time.Time
 	addrs     map[string][]netip.Addr
+	// setAside has the addresses that each interface has given up for a conflict.
+	setAside map[string][]netip.Addr
 }
 
 // whole reports whether every interface has its addresses.
@@ -86,6 +88,7 @@ func (h *sim) nextInterface(p *simPod) {
 	}
 	s, ifname := p.sandbox, p.interfaces[len(p.sandbox.addrs)]
 	q, begun := withNetns(a, h.request(p, s.container, ifname)), h.steps
+	q.AfterConflict = len(s.setAside[ifname]) > 0
 	isWarm := h.isWarm(p, a, q)
 	var mine *simOp
 	op := h.add(p, q, func(got *cni.AddResult, err error) {
@@ -98,6 +101,9 @@ func (h *sim) nextInterface(p *simPod) {
 			h.checkStartsWithoutAPIServer(p, a, isWarm, err)
 			h.addFailed(p)
 			h.followAdvice(p, err)
+			return
+		}
+		if h.probe(p, q, got) {
 			return
 		}
 		h.answered(p, s, ifname, got, begun)

@@ -273,6 +273,7 @@ func (h *sim) schedule() {
 func (h *sim) bind(p *simPod, n *simNode) {
 	h.logf("pod %s is bound to %s", p.name, n.name)
 	h.endFormer(p, n)
+	h.noteKept(p)
 	p.node, p.bound = n, time.Now()
 	h.leaveRack(p)
 	h.update(p, func(pod *corev1.Pod) {

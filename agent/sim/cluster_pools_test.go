@@ -39,7 +39,7 @@ func (h *sim) foundWorkloads() {
 	}
 	for _, name := range []string{"web", "db"} {
 		s := &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1}
-		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines, names: h.plays.names, duties: h.plays.duties}); varies && h.choices(s) == nil {
+		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines, names: h.plays.names, duties: h.plays.duties, hosts: h.plays.hosts}); varies && h.choices(s) == nil {
 			s.template = h.template(simNamespace, true)
 			if (h.plays.deletions || h.plays.group) && h.random.IntN(2) == 0 {
 				s.template = simTemplate{simFirst: simNet(), "net1": simStorage()}

@@ -103,6 +103,9 @@ func (h *sim) vanishSome() {
 		return
 	}
 	l := h.left[h.random.IntN(len(h.left))]
+	if h.isPredecessor(l) && h.random.IntN(8) > 0 {
+		return // Most of them meet their successor.
+	}
 	i := slices.IndexFunc(h.dels, func(d simDel) bool { return d.request.ContainerID == l.sandbox.container })
 	if i < 0 || h.random.IntN(8) == 0 {
 		h.vanish(l)
@@ -160,14 +163,19 @@ func (h *sim) validLeft(n *simNode) (valid []cni.ValidAttachment) {
 // agent has seen the sandbox: elsewhere the time decides.
 func (h *sim) deleteByForce() {
 	p := h.some(func(p *simPod) bool {
-		return !p.sticky() && !p.hostile() && !p.restored && !p.finished && p.adding == nil && p.sandbox.whole(p) && p.sandbox.nodeUID == p.node.uid(h) &&
-			!slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
-				return e.Owner.PodUID == p.uid && (e.State != lease.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
-			})
+		return !p.sticky() && !p.hostile() && !p.restored && h.isSeenByItsAgent(p)
 	})
 	if p != nil {
 		h.outlive(p)
 	}
+}
+
+// isSeenByItsAgent reports whether a pod runs, and the journal has its sandbox with the network namespace, and no other.
+func (h *sim) isSeenByItsAgent(p *simPod) bool {
+	return !p.finished && p.adding == nil && p.sandbox.whole(p) && p.sandbox.nodeUID == p.node.uid(h) &&
+		!slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
+			return e.Owner.PodUID == p.uid && (e.State != lease.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
+		})
 }
 
 // outlive removes the object of a pod whose containers run on.

@@ -36,6 +36,8 @@ const (
 	ownerDeleted             simException = "owner-deleted: intended: the pod's StatefulSet was deleted"
 	podRenumbered            simException = "pod-renumbered: intended: an administrator has asked for another address"
 	renumberingWithdrawn     simException = "renumbering-withdrawn: intended: that request was withdrawn while the old address was kept"
+	unusedAddressReplaced    simException = "unused-address-replaced: intended: a host has an address that no pod of the identity has run with"
+	targetSendsNoProbe       simException = "target-sends-no-probe: intended: the target of a migration would find its own guest"
 	poolSwitched             simException = "pool-switched: intended: the pod names another pool, and statefulSetPoolChange is switch"
 	keptAddressesOnly        simException = "kept-addresses-only: intended: a pod with an invalid annotation gets no new address"
 	requestOutsidePools      simException = "request-outside-pools: intended: an earlier address is not restored while no pool gives it out"

@@ -354,7 +354,7 @@ func (h *sim) agree() {
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
-			if pin.Identity.Kind == lease.KindPod || pin.Identity.Namespace == simTenant {
+			if pin.Identity.Kind == lease.KindPod || pin.Identity.Namespace == simTenant || h.isQuarantined(pin) {
 				continue // checkStrangers and finish judge it
 			}
 			e, exists := endpoints[pin.Identity.Pod]
@@ -465,6 +465,8 @@ func (h *sim) quiet() {
 		h.mend()
 		broken = len(h.log) > before
 	}
+	h.wire.hosts = nil
+	h.checkWithdrawn()
 	for _, n := range h.nodes {
 		h.vanishAt(n)
 	}
@@ -567,7 +569,7 @@ func (h *sim) allOf(n *simNode) {
 	h.mendEndpoints(n)
 	h.drain()
 	h.writeEndpoints(n)
-	for _, do := range []func(*simNode){h.findLost, h.takeBack, h.writeClaims, h.findLeaks, h.upkeep, h.mark} {
+	for _, do := range []func(*simNode){h.findLost, h.takeBack, h.writeClaims, h.withdrawAddresses, h.findLeaks, h.upkeep, h.mark} {
 		do(n)
 		h.drain()
 	}

@@ -59,6 +59,7 @@ func (h *sim) actions() []simAction {
 				h.deleteByForce()
 			}
 		}},
+		{name: "supersede", weight: 15, fault: true, do: h.supersedeSome},
 		{name: "sandbox vanishes", weight: 60, needed: true, do: h.vanishSome},
 		{name: "CNI GC", weight: 4, do: func() { h.validate(h.node()) }},
 
@@ -73,6 +74,7 @@ func (h *sim) actions() []simAction {
 		{name: "list of endpoints", weight: 6, needed: true, do: func() { h.listEndpoints(h.node()) }},
 		{name: "endpoint deleted", weight: 4, fault: true, do: h.deleteEndpoint},
 		{name: "leaks", weight: 12, needed: true, do: func() { h.findLeaks(h.node()) }},
+		{name: "withdrawals", weight: 20, needed: true, do: func() { h.withdrawAddresses(h.node()) }},
 		{name: "routed labels", weight: 20, needed: true, do: func() { h.mark(h.node()) }},
 		{name: "release by hand", weight: 6, do: func() { h.releaseByHand(h.node()) }},
 		{name: "lost blocks", weight: 8, needed: true, do: func() { h.findLost(h.node()) }},
@@ -135,6 +137,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "control slices", weight: 50, do: h.controlSlices},
 		simAction{name: "create Services again", weight: 2, do: func() { h.createServices(oneOf(h, simNamespaces()...)) }},
 		simAction{name: "lose network", weight: 12, do: h.loseSomeNetwork})
+	add(h.plays.hosts, h.hostActions()...)
 	add(h.plays.racks, h.placementActions()...)
 	add(h.plays.duties, h.dutyActions()...)
 	add(h.plays.subnets, h.subnetActions()...)

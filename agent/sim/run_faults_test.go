@@ -51,6 +51,7 @@ func (h *sim) singleFaults() []simAction {
 		{name: "ADD given up", weight: 1, do: h.giveUp},
 		{name: "late ADD", weight: 1, do: h.lateAdd},
 		{name: "delete by force", weight: 2, do: h.deleteByForceAndAsk, prepare: h.runStatelessPod},
+		{name: "supersede", weight: 3, do: h.supersedeSome},
 		{name: "endpoint deleted", weight: 2, do: h.deleteEndpoint},
 		{name: "agent crash", weight: 2, do: onVictim(h.crash)},
 		{name: "pause", weight: 1, do: h.pauseSome},

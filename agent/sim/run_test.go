@@ -53,7 +53,7 @@ type simClients struct {
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers, subnets, racks, names, duties bool
+	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers, subnets, racks, names, duties, hosts bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
@@ -62,7 +62,7 @@ func (h *sim) drawFeatures() {
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
 		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1, subnets: h.seed%4 == 2,
-		racks: draw(3), names: draw(2), duties: draw(3),
+		racks: draw(3), names: draw(2), duties: draw(3), hosts: draw(3),
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
@@ -107,6 +107,7 @@ type sim struct {
 	// dir has the directories of the machines' network namespaces.
 	dir         string
 	left        []*simLeft
+	wire        simWire
 	nodes       []*simNode
 	controllers []*simController
 	// pace is the most calls of controllers that go on before one step.
@@ -229,7 +230,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
 	h.requested, h.promised = map[simPlace]simHome{}, map[netip.Addr]simPromise{}
-	h.touched, h.moving = newSimTouched(), map[string]string{}
+	h.touched, h.moving, h.wire = newSimTouched(), map[string]string{}, newSimWire()
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	h.api.Define(simOwner().Resource, memapi.Kind{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Empty: &appsv1.StatefulSet{}})
 	h.api.Mutate, h.api.Validate, h.api.NoStreamingLists = h.mutate, h.admit, h.random.IntN(3) == 0
