@@ -117,14 +117,15 @@ func otherValues(t *testing.T) (values []string) {
 // or where the default is a choice too.
 func exampleValues() map[string][]string {
 	return map[string][]string{
-		"clusterDefaultPool":                       {strings.TrimPrefix(poolV4, "clusterDefaultPool") + "," + poolV6},
-		"cni.confName":                             {"=05-other.conflist"},
-		"cni.extraPlugins":                         {"[0].type=sbr"},
-		"cni.install":                              {"=true", "=false"},
-		"coordinator.hijackCIDR":                   {"={10.7.0.0/16}"},
-		"coordinator.policyRoutes":                 {"[0].dst=10.7.0.0/16,coordinator.policyRoutes[0].gw=10.6.0.2"},
-		"coordinator.vethLinkAddress":              {"=169.254.100.2"},
-		"flowControl.otherAccounts":                {"={other/other}"},
+		"clusterDefaultPool":          {strings.TrimPrefix(poolV4, "clusterDefaultPool") + "," + poolV6},
+		"cni.confName":                {"=05-other.conflist"},
+		"cni.extraPlugins":            {"[0].type=sbr"},
+		"cni.install":                 {"=true", "=false"},
+		"coordinator.hijackCIDR":      {"={10.7.0.0/16}"},
+		"coordinator.policyRoutes":    {"[0].dst=10.7.0.0/16,coordinator.policyRoutes[0].gw=10.6.0.2"},
+		"coordinator.vethLinkAddress": {"=169.254.100.2"},
+		"flowControl.otherAccounts":   {"={other/other}"},
+		"spiderpoolAgent.restartSandboxes.runtimeSocketHostPath": {"=/run/other/other.sock"},
 		"ipam.conflictRest":                        {"=20m"},
 		"ipam.coolDown":                            {"=10s"},
 		"ipam.gc.enabled":                          nil,

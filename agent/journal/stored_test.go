@@ -177,8 +177,9 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 	for i, e := range read {
 		got[e.Addr] = e.State
 		today := asJSON(t, written[i]).(map[string]any)
-		delete(today, "began") // the release ignores these two
-		delete(today, "until")
+		for _, ignoredByTheRelease := range []string{"began", "until", "origin"} {
+			delete(today, ignoredByTheRelease)
+		}
 		if diff := cmp.Diff(today, asJSON(t, e)); diff != "" {
 			t.Errorf("%s (-written +read by the release):\n%s", e.Addr, diff)
 		}

@@ -82,7 +82,7 @@ func (h *sim) putSpec(name string, spec v2beta1.IPPoolSpec) {
 		h.api.Remove("spiderippools", name)
 		pool = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	}
-	pool.Spec, pool.Annotations = spec, nil
+	pool.Spec, pool.Annotations = spec, h.marksOf(name)
 	h.apply("spiderippools", pool)
 }
 

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -18,6 +19,15 @@ func (h *sim) routedNetwork() string {
 		return "net"
 	}
 	return ""
+}
+
+// marksOf returns the annotations of a pool. In half of these runs, the pools of that network are marked for it, so that
+// an agent prepares their pods. In the others, a block's labels follow only after the ADD.
+func (h *sim) marksOf(pool string) map[string]string {
+	if h.seed%4 != 0 || !slices.Contains([]string{"four", "overlapping", "six"}, pool) {
+		return nil
+	}
+	return map[string]string{v1alpha1.RoutedAnnotation: "true"}
 }
 
 // mark has an agent compare the labels with its journal.

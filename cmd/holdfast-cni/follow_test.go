@@ -146,7 +146,7 @@ func TestRoutesOfProcessesInAPodStay(t *testing.T) {
 }
 
 // A request may be missing a part after a crash, or be of a later release.
-func TestPodWithAnUnreadableRequestIsKept(t *testing.T) {
+func TestPodWithAnUnreadableRequestKeepsItsRoutesAndStopsNoOther(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func([]byte) []byte{
 		"empty":              func([]byte) []byte { return nil },
@@ -165,10 +165,14 @@ func TestPodWithAnUnreadableRequestIsKept(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			campus.node.upkeep(t, p)
+			other := campus.node.pod(t, "b8")
+			other.attach(t, "eth0", "eth0", nic{campus.lans[0].at(102), routers(campus.lans[0])})
+			other.add(t, "eth0", "")
+			campus.node.upkeep(t, p, other)
 			campus.node.Up(t, "eth0", at(lan4, 251))
-			mustCheck(t, p, "eth0")
-			mustCheck(t, p, "net1")
+			mustCheck(t, other, "eth0")
+			mustRoute(t, p.Namespace, "10.96.0.1", "dev veth0")
+			mustSucceed(t, other.run(t, "DEL", "eth0", ""))
 			mustSucceed(t, p.run(t, "DEL", "eth0", ""))
 			mustSucceed(t, p.run(t, "DEL", "net1", ""))
 			if left := campus.node.requested(t); len(left) > 0 {

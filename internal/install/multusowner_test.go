@@ -83,7 +83,7 @@ func TestAnotherThickMultusKeepsItsFileAlsoAtUninstall(t *testing.T) {
 			write(t, filepath.Join(n.From, "00-multus.conf"), `{"name": "n", "type": "multus"}`)
 			n.isNotReady(t, name+" belongs to another Multus")
 			n.uninstall(t)
-			if err := n.removeIfUninstalled(t.Context()); err != nil {
+			if err := n.removeUnlessPodFollows(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			n.has(t, name)

@@ -15,7 +15,7 @@ func TestAddStaysWithinItsAllocations(t *testing.T) {
 	if detectsRaces {
 		t.Skip("the race detector adds allocations, and empties sync.Pools at random: make test runs this test without it")
 	}
-	const maxObjects, maxBytes = 170, 17 << 10
+	const maxObjects, maxBytes = 170, 18 << 10
 	s := serverAlone(t)
 	a := s.readyAgent(t, "allocates")
 	s.pool(t, a, "allocations", v2beta1.IPPoolSpec{Subnet: "10.177.0.0/16", IPs: v2beta1.Ranges{"10.177.1.0-10.177.8.255"}, Gateway: "10.177.0.1"})

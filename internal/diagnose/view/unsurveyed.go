@@ -15,7 +15,7 @@ func (c *Cluster) PoolAwaitingSurvey(addr netip.Addr) string {
 		return ""
 	}
 	for _, pool := range c.Pools {
-		if pool.Addresses.Contains(addr) && !survey.HasCurrentCondition(pool.Stored) {
+		if pool.Stored != nil && pool.Addresses.Contains(addr) && !survey.HasCurrentCondition(pool.Stored) {
 			return pool.Name
 		}
 	}
