@@ -117,7 +117,7 @@ func (in *Input) linkMismatchReason(pool *v2beta1.SpiderIPPool) string {
 		reason += ", because the pod names no network in the annotation " + defaultNetworkAnnotation
 	}
 	if cure != "" {
-		reason += " (if the pool is for the routed network, and no router has its gateway, run `" + cure + "`)"
+		reason += " (if no router has its gateway, run `" + cure + "`)"
 	}
 	return reason
 }
