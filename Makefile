@@ -71,7 +71,7 @@ programs: kind-up
 compile:
 	@for module in . tools; do GOGC=400 kind/huge-pages go -C $$module list -export -test ./... >/dev/null; done
 
-verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated files, import tree, Go API
+verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated files, import tree
 	@kind/huge-pages tools/verify $(RESULTS)/verify.json
 
 # `verify` vets what these two build. Tests that wait for an API server leave the cores to
