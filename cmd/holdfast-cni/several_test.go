@@ -255,6 +255,17 @@ func TestPolicyRoutes(t *testing.T) {
 	campus.node.mustStay(t, p)
 }
 
+func TestPolicyRouteThroughALinkLocalRouterLeavesOnItsOwnInterface(t *testing.T) {
+	t.Parallel()
+	campus := newCampus(t, services+`,"policyRoutes":[{"dst":"2001:db8:8::/64","gw":"fe80::8"}]`)
+	p := campus.pod(t, "ac", "", `,"podDefaultRouteNic":"net1"`, `,"policyRoutes":[{"dst":"2001:db8:9::/64","gw":"fe80::9"}]`)
+	mustRoute(t, p.Namespace, "2001:db8:9::9 from fd00:8::65", "via fe80::9 dev net2")
+	mustRoute(t, p.Namespace, "2001:db8:8::8 from fd00:7::65", "via fe80::8 dev net1")
+	mustRoute(t, p.Namespace, "2001:db8:8::8 from fd00:6::65", "via fe80::8 dev eth0")
+	mustRoute(t, p.Namespace, "2001:db8:8::8", "via fe80::8 dev eth0")
+	campus.node.mustStay(t, p)
+}
+
 // An interface without a router leaves the default route unchanged. The
 // coordinator refuses to give it the default route.
 func TestAnInterfaceWithoutARouter(t *testing.T) {

@@ -219,7 +219,7 @@ func (p *interfacePlanner) planPolicyRoutes(f ipFamily, tables []int) error {
 		if familyOf(r.Gateway) != f {
 			continue
 		}
-		if !slices.ContainsFunc(p.nic.globalAddrsOf(f), func(a interfaceAddress) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
+		if !isLinkLocalRouter(r.Gateway) && !slices.ContainsFunc(p.nic.globalAddrsOf(f), func(a interfaceAddress) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
 			if p.running != nil || slices.Contains(p.clusterRoutes, r) {
 				continue // The route is meant for another interface.
 			}
@@ -247,6 +247,9 @@ func (p *interfacePlanner) planPolicyRoute(r cni.PolicyRoute, table int) error {
 			if p.running != nil {
 				return nil // The policy route waits until the conflicting route is gone.
 			}
+			if isLinkLocalRouter(r.Gateway) && existing.gateway == r.Gateway {
+				return nil // Each link has such a router, and the table keeps that of the earlier interface.
+			}
 			router := "no router"
 			if existing.gateway.IsValid() {
 				router = existing.gateway.String()
@@ -258,3 +261,6 @@ func (p *interfacePlanner) planPolicyRoute(r cni.PolicyRoute, table int) error {
 	p.plan.pod.routes = append(p.plan.pod.routes, wanted)
 	return nil
 }
+
+// isLinkLocalRouter reports whether a next hop is on every link that has IPv6.
+func isLinkLocalRouter(hop netip.Addr) bool { return hop.Is6() && hop.IsLinkLocalUnicast() }

@@ -169,7 +169,7 @@ spec:
                                 type: string
                               gw:
                                 description: |-
-                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  Gw is the address of the router, such as 10.6.0.2 or fe80::2. Without it, the route goes through the pool's
                                   gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                                 maxLength: 39
                                 type: string
@@ -287,7 +287,7 @@ spec:
                                 type: string
                               gw:
                                 description: |-
-                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  Gw is the address of the router, such as 10.6.0.2 or fe80::2. Without it, the route goes through the pool's
                                   gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                                 maxLength: 39
                                 type: string
@@ -409,7 +409,7 @@ spec:
                                 type: string
                               gw:
                                 description: |-
-                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  Gw is the address of the router, such as 10.6.0.2 or fe80::2. Without it, the route goes through the pool's
                                   gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                                 maxLength: 39
                                 type: string

@@ -291,7 +291,7 @@ spec:
                           type: string
                         gw:
                           description: Gw is the address of the router, of the same
-                            IP version.
+                            IP version. An IPv6 router may be link-local.
                           maxLength: 39
                           type: string
                       required:

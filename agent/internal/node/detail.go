@@ -45,7 +45,7 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 		}
 	}
 	for _, r := range s.Routes {
-		if subnet.Contains(r.Gateway) {
+		if r.Fits("", subnet) {
 			d.Routes = append(d.Routes, cluster.Route(r))
 		}
 	}
@@ -127,7 +127,7 @@ func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
 }
 
 // routesForInterface returns the pod's routes that no other interface of the pod has taken. A route belongs
-// to the first interface whose subnet contains its gateway: if two interfaces had the route, the later would
+// to the first interface that reaches its gateway: if two interfaces had the route, the later would
 // replace the earlier.
 func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) ([]selection.Route, error) {
 	if len(routes) == 0 {
@@ -137,8 +137,16 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
 	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
-		return slices.ContainsFunc(others, func(d cluster.AddressConfig) bool { return d.Prefix.Masked().Contains(r.Gateway) })
+		return slices.ContainsFunc(others, func(d cluster.AddressConfig) bool { return hasTakenRoute(d, r) })
 	}), err
+}
+
+// hasTakenRoute reports whether a route of a pod's annotation is with one of its addresses.
+func hasTakenRoute(d cluster.AddressConfig, r selection.Route) bool {
+	if r.HasLinkLocalGateway() {
+		return slices.Contains(d.Routes, cluster.Route(r.WithoutZone()))
+	}
+	return r.Fits("", d.Prefix)
 }
 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It

@@ -146,6 +146,33 @@ func TestInterfacesHaveEachRouteOnce(t *testing.T) {
 	}
 }
 
+func TestRouteThroughALinkLocalRouterGoesToOneInterface(t *testing.T) {
+	s := startServer(t)
+	s.poolWith(t, "near", v2beta1.IPPoolSpec{Subnet: "fd00:24::/64", IPs: v2beta1.Ranges{"fd00:24::10-fd00:24::20"}, Gateway: "fe80::1"})
+	a := s.agent(t, "link-local")
+	pod := s.podWith(t, "link-local", "with-routes", map[string]string{
+		selection.PoolListAnnotation:  `[{"ipv6":["near"]},{"ipv6":["near"],"cleangateway":true}]`,
+		"k8s.v1.cni.cncf.io/networks": "lan",
+		selection.RoutesAnnotation:    `[{"dst":"fd07::/64","gw":"fe80::7"},{"dst":"fd08::/64","gw":"fe80::8%net1"},{"dst":"fd09::/64","gw":"fe80::9%net9"}]`,
+	})
+	got, err := attempt(t.Context(), a, pod, "with-routes", "eth0", "net1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ifname, want := range map[string]string{"eth0": "fd07::/64 via fe80::7, ::/0 via fe80::1", "net1": "fd08::/64 via fe80::8"} {
+		var texts []string
+		for _, r := range got[ifname].Routes {
+			texts = append(texts, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
+		}
+		if text := strings.Join(texts, ", "); text != want {
+			t.Errorf("%s has the routes %s\nwant %s", ifname, text, want)
+		}
+	}
+	if got := recordedEvents(a); len(got) != 1 || !strings.Contains(got[0], "routes: fd09::/64 via fe80::9%net9: no interface") {
+		t.Errorf("the events are %q", got)
+	}
+}
+
 func TestInterfaceHasBothFamiliesOrNone(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgent(t, "both-or-none")

@@ -82,11 +82,9 @@ func (s *assignmentOutcome) podWarnings(rules identity.AddressKeepingRules, pool
 	if !s.selected.Last {
 		return all
 	}
-	var subnets []netip.Prefix
-	for _, a := range s.podAddresses {
-		subnets = append(subnets, a.Prefix)
-	}
-	for _, f := range forecast.JudgeGateways(s.selected.Routes, subnets) {
+	for _, f := range forecast.JudgeDroppedRoutes(slices.DeleteFunc(slices.Clone(s.selected.Routes), func(r selection.Route) bool {
+		return slices.ContainsFunc(s.podAddresses, func(d cluster.AddressConfig) bool { return hasTakenRoute(d, r) })
+	})) {
 		all = append(all, podWarning{string(f.Reason), f.Error() + ", and delete the pod"})
 	}
 	if unknown := selection.UnknownKeyWarnings(s.pod.Annotations); len(unknown) > 0 {

@@ -88,7 +88,7 @@ func (a *Agent) selectPools(x *addition, use cluster.AddressUse) error {
 	selected.CleanGateway = selected.CleanGateway || x.CNI.CleanGateway
 	x.Selected = selected // It keeps all routes of the pod, for the warnings.
 	r := &x.Request
-	if !x.IsAhead() {
+	if selected.Routes = x.In.RoutesForLink(selected.Routes); !x.IsAhead() {
 		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
 			return err
 		}

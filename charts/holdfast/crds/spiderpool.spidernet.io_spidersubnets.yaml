@@ -288,7 +288,7 @@ spec:
                       type: string
                     gw:
                       description: |-
-                        Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                        Gw is the address of the router, such as 10.6.0.2 or fe80::2. Without it, the route goes through the pool's
                         gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                       maxLength: 39
                       type: string
@@ -357,9 +357,10 @@ spec:
                 + 1) : r))))'
             - fieldPath: .gateway
               message: gateway must be an address in subnet, like 10.6.0.1 for the
-                subnet 10.6.0.0/16
+                subnet 10.6.0.0/16, or for IPv6 a link-local one, like fe80::1
               rule: '!has(self.gateway) || self.gateway.size() == 0 || !isCIDR(self.subnet)
-                || (isIP(self.gateway) && cidr(self.subnet).containsIP(self.gateway))'
+                || (isIP(self.gateway) && (cidr(self.subnet).containsIP(self.gateway)
+                || self.subnet.contains('':'') && cidr(''fe80::/10'').containsIP(self.gateway)))'
             - fieldPath: .gateway
               message: 'gateway is among ips, so that a pod could get the router''s
                 address: take it out of ips or put it into excludeIPs'
@@ -389,11 +390,14 @@ spec:
             - fieldPath: .routes
               message: 'the default route is not written as a route: set gateway'
               rule: '!has(self.routes) || self.routes.all(r, !has(r.gw) || r.gw.size()
-                == 0 || !isCIDR(r.dst) || cidr(r.dst).prefixLength() > 0)'
+                == 0 || !isCIDR(r.dst) || cidr(r.dst).prefixLength() > 0 || (!has(self.gateway)
+                || self.gateway.size() == 0) && isIP(r.gw) && cidr(''fe80::/10'').containsIP(r.gw))'
             - fieldPath: .routes
-              message: the gw of each route must be an address in subnet
+              message: the gw of each route must be an address in subnet, or for IPv6
+                a link-local one
               rule: '!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r,
-                !has(r.gw) || r.gw.size() == 0 || (isIP(r.gw) && cidr(self.subnet).containsIP(r.gw)))'
+                !has(r.gw) || r.gw.size() == 0 || (isIP(r.gw) && (cidr(self.subnet).containsIP(r.gw)
+                || self.subnet.contains('':'') && cidr(''fe80::/10'').containsIP(r.gw))))'
             - fieldPath: .routes
               message: 'two routes have the same dst: keep one'
               rule: '!has(self.routes) || self.routes.all(r, self.routes.exists_one(q,

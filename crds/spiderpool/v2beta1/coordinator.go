@@ -140,7 +140,7 @@ type PolicyRoute struct {
 	// +required
 	// +kubebuilder:validation:MaxLength=43
 	Dst string `json:"dst"`
-	// Gw is the address of the router, of the same IP version.
+	// Gw is the address of the router, of the same IP version. An IPv6 router may be link-local.
 	// +required
 	// +kubebuilder:validation:MaxLength=39
 	Gw string `json:"gw"`

@@ -121,7 +121,7 @@ func (r *Respelled) respellRouter(fields map[string]any, key string, parent *fie
 	if _, strict := netip.ParseAddr(typed); typed == "" || err == nil && strict == nil {
 		return addr
 	}
-	if err == nil && subnet.IsValid() && !slices.Contains([]int{-1, subnet.Bits(), addr.BitLen()}, bits) {
+	if err == nil && subnet.IsValid() && !addr.IsLinkLocalUnicast() && !slices.Contains([]int{-1, subnet.Bits(), addr.BitLen()}, bits) {
 		err = fmt.Errorf("its prefix length is not that of subnet %s: leave it out, or correct subnet", subnet)
 	}
 	if r.record(parent.Child(key), typed, err, addr.String()) {

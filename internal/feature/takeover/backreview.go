@@ -2,6 +2,7 @@ package takeover
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,9 +19,7 @@ import (
 func reviewSubnetsForSpiderpool(c *ClusterSnapshot, found *findings) {
 	for _, s := range c.Subnets {
 		object := "SpiderSubnet " + s.Name
-		if hasRouteWithoutGateway(s.Spec.Routes) {
-			found.add(FindingUnsupported, object, "spec.routes", adviceForRouteWithoutGateway)
-		}
+		reviewRoutersForSpiderpool(object, s.Spec.Gateway, s.Spec.Routes, found)
 		if len(s.Spec.NamespaceName) > 0 || s.Spec.NamespaceAffinity != nil {
 			found.add(FindingWorksDifferently, object, "spec.namespaceName", "Spiderpool drops it and spec.namespaceAffinity: all namespaces can then take addresses")
 		}
@@ -94,10 +93,22 @@ func reviewOwnerVersions(c *ClusterSnapshot, found *findings) {
 	}
 }
 
-const adviceForRouteWithoutGateway = "Spiderpool needs a gw in each route: add it, or remove the route"
-
-func hasRouteWithoutGateway(routes []v2beta1.Route) bool {
-	return slices.ContainsFunc(routes, func(r v2beta1.Route) bool { return r.Gw == "" })
+// reviewRoutersForSpiderpool reports the gateway and the routes of a pool or a subnet that Spiderpool would refuse.
+func reviewRoutersForSpiderpool(object, gateway string, routes []v2beta1.Route, found *findings) {
+	const linkLocal = "Spiderpool takes no link-local router: write the router's address in the subnet"
+	isLinkLocal := func(text string) bool {
+		addr, _ := netip.ParseAddr(text) // The zero Addr is not.
+		return addr.Is6() && addr.IsLinkLocalUnicast()
+	}
+	if isLinkLocal(gateway) {
+		found.add(FindingUnsupported, object, "spec.gateway", linkLocal)
+	}
+	if slices.ContainsFunc(routes, func(r v2beta1.Route) bool { return isLinkLocal(r.Gw) }) {
+		found.add(FindingUnsupported, object, "spec.routes", linkLocal)
+	}
+	if slices.ContainsFunc(routes, func(r v2beta1.Route) bool { return r.Gw == "" }) {
+		found.add(FindingUnsupported, object, "spec.routes", "Spiderpool needs a gw in each route: add it, or remove the route")
+	}
 }
 
 // reviewFieldsOfHoldfast reports the fields of pools, networks and SpiderEndpoints that Spiderpool's CRDs would prune
@@ -109,7 +120,7 @@ func reviewFieldsOfHoldfast(c *ClusterSnapshot, found *findings) {
 		}
 	}
 	for _, p := range c.Pools {
-		add(hasRouteWithoutGateway(p.Spec.Routes), FindingUnsupported, "SpiderIPPool "+p.Name, "spec.routes", adviceForRouteWithoutGateway)
+		reviewRoutersForSpiderpool("SpiderIPPool "+p.Name, p.Spec.Gateway, p.Spec.Routes, found)
 	}
 	for _, p := range c.Pools {
 		add(p.Spec.PerNode != nil, FindingUnsupported, "SpiderIPPool "+p.Name, "spec.perNode", "Spiderpool drops it, which leaves the pool without addresses: create a pool for each node, with spec.nodeName")

@@ -262,7 +262,9 @@ func TestUnknownKindsAndValuesAreNamed(t *testing.T) {
 func TestReturnToSpiderpoolNamesTheFieldsThatOnlyHoldfastHas(t *testing.T) {
 	var c takeover.ClusterSnapshot
 	err := yaml.UnmarshalStrict([]byte(`
-Pools: [{metadata: {name: rail}, spec: {subnet: 10.6.0.0/16, perNode: {}}}]
+Pools:
+- {metadata: {name: rail}, spec: {subnet: 10.6.0.0/16, perNode: {}}}
+- {metadata: {name: six}, spec: {subnet: "fd00:6::/64", gateway: "fe80::1", routes: [{dst: "fd00:7::/64", gw: "fe80::2"}]}}
 Networks:
 - {metadata: {namespace: a, name: vm}, spec: {bridge: {name: br0}, allowPersistentIPs: true, ipam: {enabled: true}}}
 - {metadata: {namespace: a, name: ovs}, spec: {ovs: {bridge: a, local: true}, singlePlugin: true, ipam: {enabled: false}}}
@@ -276,6 +278,7 @@ Endpoints:
 	equal(t, []string{
 		"differs: SpiderEndpoint a/db-0 spec", "differs: SpiderMultusConfig a/ovs spec.ipam.enabled", "differs: SpiderMultusConfig a/ovs spec.ovs.local",
 		"differs: SpiderMultusConfig a/vm spec.allowPersistentIPs", "unsupported: SpiderIPPool rail spec.perNode",
+		"unsupported: SpiderIPPool six spec.gateway", "unsupported: SpiderIPPool six spec.routes",
 		"unsupported: SpiderMultusConfig a/ovs spec.singlePlugin", "unsupported: SpiderMultusConfig a/vm spec.bridge",
 	}, short(takeover.ReviewReturnToSpiderpool(&c)))
 }

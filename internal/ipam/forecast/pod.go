@@ -190,10 +190,9 @@ func SameAddressTwice(pod, first, second string, addr netip.Addr) Finding {
 	}
 }
 
-// judgeAnnotatedRoutes finds the routes of the pod's annotation whose gateway is in the subnet of none of its pools.
+// judgeAnnotatedRoutes finds the routes of the pod's annotation whose gateway none of its interfaces reaches.
 func judgeAnnotatedRoutes(all []*Interface) []Finding {
-	var routes []selection.Route
-	var subnets []netip.Prefix
+	var routes, taken []selection.Route
 	for _, i := range all {
 		if i.Network.HasOtherIPAM() {
 			continue
@@ -204,19 +203,18 @@ func judgeAnnotatedRoutes(all []*Interface) []Finding {
 		}
 		for _, pool := range i.pools() {
 			subnet, _ := pool.Spec.Prefix() // A selected pool has one.
-			routes, subnets = i.Selected.Routes, append(subnets, subnet)
+			routes = i.Selected.Routes
+			taken = append(taken, slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool { return !r.Fits(i.Input.Interface, subnet) })...)
 		}
 	}
-	return JudgeGateways(routes, subnets)
+	return JudgeDroppedRoutes(slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool { return slices.Contains(taken, r) }))
 }
 
-// JudgeGateways finds those routes of a pod's annotation whose gateway is in none of the pod's subnets.
-func JudgeGateways(routes []selection.Route, subnets []netip.Prefix) []Finding {
+// JudgeDroppedRoutes returns the finding about the routes of a pod's annotation that none of its interfaces takes.
+func JudgeDroppedRoutes(routes []selection.Route) []Finding {
 	var dropped []string
 	for _, r := range routes {
-		if !slices.ContainsFunc(subnets, func(subnet netip.Prefix) bool { return subnet.Masked().Contains(r.Gateway) }) {
-			dropped = append(dropped, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
-		}
+		dropped = append(dropped, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
 	}
 	if len(dropped) == 0 {
 		return nil

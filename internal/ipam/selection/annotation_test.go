@@ -71,7 +71,7 @@ func TestWrongInputTellsWhereWhatAndHow(t *testing.T) {
 		"routes: dst is an address": {RoutesAnnotation, `[{"dst":"10.7.0.1","gw":"10.6.0.2"}]`, "eth0", []string{`invalid format: dst of element 1 is "10.7.0.1"`}},
 		"routes: gw is a network":   {RoutesAnnotation, `[{"dst":"10.7.0.0/16","gw":"10.6.0.0/16"}]`, "eth0", []string{`invalid format: gw of element 1`}},
 		"routes: two versions":      {RoutesAnnotation, `[{"dst":"10.7.0.0/16","gw":"fd00::1"}]`, "eth0", []string{`invalid format`, `two IP versions`}},
-		"routes: gw has a zone":     {RoutesAnnotation, `[{"dst":"fd07::/64","gw":"fe80::1%eth0"}]`, "eth0", []string{`gw of element 1`}},
+		"routes: gw has a zone":     {RoutesAnnotation, `[{"dst":"fd07::/64","gw":"fd00::1%eth0"}]`, "eth0", []string{`gw of element 1`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := newInput(t)

@@ -101,7 +101,7 @@ func plainAddress(text string) (netip.Addr, error) {
 	case err != nil:
 		return netip.Addr{}, explain(text, ErrNoAddress)
 	case addr.Zone() != "":
-		return netip.Addr{}, errors.New("an address of a pod has no zone: leave out the percent sign and what follows it")
+		return netip.Addr{}, errors.New("an address has no zone here: leave out the percent sign and what follows it")
 	case addr.Is4In6():
 		return netip.Addr{}, fmt.Errorf("it may mean IPv4 or IPv6: write %s for IPv4", addr.Unmap())
 	default:
