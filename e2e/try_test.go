@@ -38,7 +38,8 @@ func newRack(s *scenario) rack {
 	s.shell(`docker run --detach --name "$1" --network none --cap-add NET_ADMIN --sysctl net.ipv6.conf.all.disable_ipv6=0 --pull never --entrypoint sleep \
 		"$(docker inspect --format '{{.Image}}' "$2")" infinity`, rackSwitch, r.nodes[0])
 	r.onSwitch(`ip link add switch address 02:00:00:00:00:01 up type bridge; ip link set switch mtu 1499; ip link set switch mtu 1500
-		ip address add 10.78.73.1/24 dev switch; ip address add fd00:73::1/64 dev switch nodad; echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore`)
+		ip address add 10.78.73.1/24 dev switch; ip address add fe80::1/64 dev switch nodad; ip route add fd00:73::/64 dev switch
+	 echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore`)
 	for i, node := range r.nodes {
 		s.shell(`pid() { docker inspect --format '{{.State.Pid}}' "$1"; }
 			ip link add "port$3" netns "$(pid "$1")" type veth peer lan0 address "02:00:00:00:00:1$3" netns "$(pid "$2")"
@@ -113,11 +114,11 @@ func row(node, cells string) string { return node + ` macvlan on \w+ [0-9a-f.:]+
 
 func TestTrialPassesOnASoundNetworkAndLeavesNothingBehind(t *testing.T) {
 	r := newRack(begin(t, "try"))
-	const sound = "ok ok ok ok 1500"
-	r.tries("rack", 0, row(r.nodes[0], sound), row(r.nodes[1], sound), row(r.nodes[2], sound), `has moved from .* has followed within [0-2]\.\d s`)
+	const sound, asFirst = "ok ok ok ok 1500 - ok", "ok ok ok ok 1500 ok ok"
+	r.tries("rack", 0, row(r.nodes[0], asFirst), row(r.nodes[1], asFirst), row(r.nodes[2], asFirst), `has moved from .* has followed within [0-2]\.\d s`)
 
-	t.Log("a second interface with both IP versions, on two nodes")
-	v6 := r.poolIn("v6", "fd00:73::/64", "fd00:73::1", "fd00:73::101-fd00:73::110")
+	t.Log("a second interface with both IP versions and a link-local router, on two nodes")
+	v6 := r.poolIn("v6", "fd00:73::/64", "fe80::1", "fd00:73::101-fd00:73::110")
 	r.tries(fmt.Sprintf("rack --interface net1 --node %s,%s --pool %s,%s", r.nodes[0], r.nodes[1], r.pools[0], v6), 0,
 		r.nodes[0]+` macvlan on lan0 fd00:73::\w+ `+sound, r.nodes[1]+` macvlan on lan0 10\.78\.73\.\d+ `+sound)
 

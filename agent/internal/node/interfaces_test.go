@@ -148,8 +148,8 @@ func TestInterfacesHaveEachRouteOnce(t *testing.T) {
 
 func TestRouteThroughALinkLocalRouterGoesToOneInterface(t *testing.T) {
 	s := startServer(t)
-	s.poolWith(t, "near", v2beta1.IPPoolSpec{Subnet: "fd00:24::/64", IPs: v2beta1.Ranges{"fd00:24::10-fd00:24::20"}, Gateway: "fe80::1"})
-	a := s.agent(t, "link-local")
+	a := s.readyAgent(t, "link-local")
+	s.pool(t, a, "near", v2beta1.IPPoolSpec{Subnet: "fd00:24::/64", IPs: v2beta1.Ranges{"fd00:24::10-fd00:24::20"}, Gateway: "fe80::1"})
 	pod := s.podWith(t, "link-local", "with-routes", map[string]string{
 		selection.PoolListAnnotation:  `[{"ipv6":["near"]},{"ipv6":["near"],"cleangateway":true}]`,
 		"k8s.v1.cni.cncf.io/networks": "lan",

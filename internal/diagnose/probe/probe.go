@@ -27,9 +27,12 @@ type Plan struct {
 	// Services are the addresses of the trial's Service, of which one has to answer within ServicePatience.
 	Services        []netip.Addr  `json:"services,omitempty"`
 	ServicePatience time.Duration `json:"servicePatience,omitempty"`
+	// WaysIn are the ports of a Service behind each of which is one other pod. They have ServicePatience too.
+	WaysIn []netip.AddrPort `json:"waysIn,omitempty"`
 }
 
-// Target is a gateway, which gets ICMP echo requests, or another pod, which gets UDP datagrams.
+// Target is a gateway, which gets ICMP echo requests, or another pod, which gets UDP datagrams. A link-local gateway has
+// its interface as the zone.
 type Target struct {
 	From      netip.Addr `json:"from"`
 	To        netip.Addr `json:"to"`
@@ -41,6 +44,8 @@ type Result struct {
 	// Paths has an element for each target, in order.
 	Paths          []Path `json:"paths"`
 	ServiceAnswers bool   `json:"serviceAnswers,omitempty"`
+	// WaysIn says for each of the plan's whether its pod has answered.
+	WaysIn map[netip.AddrPort]bool `json:"waysIn,omitempty"`
 }
 
 // Path is what is known of the way to a target and back.
@@ -53,6 +58,8 @@ type Path struct {
 	After   time.Duration `json:"after,omitempty"`
 	// Largest is the size of the largest IP packet that has come back whole. It is 0 if that is not known.
 	Largest int `json:"largest,omitempty"`
+	// SeenAs is the source that another pod sees if the sender leaves the choice to its kernel, as programs do.
+	SeenAs netip.Addr `json:"seenAs,omitzero"`
 	// Error says why no packet could be sent.
 	Error string `json:"error,omitempty"`
 }

@@ -30,11 +30,15 @@ func TestProbeFindsWhatAnswersAndTheLargestPacket(t *testing.T) {
 				t.Error(err)
 			}
 		})
+		source := own.Addr()
 		check := func(what, token string, to netip.Addr, isGateway bool, want Path) {
 			t.Helper()
 			plan, got := Plan{Token: token, MTU: 1500, Patience: time.Minute}, Path{}
 			if !want.Answers {
 				plan.Patience = 3 * resendInterval
+			}
+			if want.Answers && !isGateway {
+				want.SeenAs = source
 			}
 			pod.Do(t, func() error {
 				got = probePath(t.Context(), &plan, Target{From: own.Addr(), To: to, IsGateway: isGateway})
@@ -47,6 +51,14 @@ func TestProbeFindsWhatAnswersAndTheLargestPacket(t *testing.T) {
 		whole, cut := Path{Resolves: true, Answers: true, Largest: 1500}, Path{Resolves: true, Answers: true, Largest: 1400}
 		check("a gateway", "token", other.Addr(), true, whole)
 		check("a pod", "token", other.Addr(), false, whole)
+		if own.Addr().Is6() {
+			far.Run(t, "ip", "address", "add", "fe80::1/64", "dev", "eth0", "nodad")
+			check("a link-local gateway", "token", netip.MustParseAddr("fe80::1%eth0"), true, whole)
+		}
+		source = absent.Next()
+		pod.Run(t, "ip", "address", "add", netip.PrefixFrom(source, own.Bits()).String(), "dev", "eth0", "nodad")
+		pod.Run(t, "ip", "route", "add", other.Addr().String(), "dev", "eth0", "src", source.String())
+		check("a pod, from another source", "token", other.Addr(), false, whole)
 		check("a pod of another trial", "other", other.Addr(), false, Path{Resolves: true})
 		check("no host", "token", absent, true, Path{})
 		far.Run(t, "ip", "link", "set", "eth0", "mtu", "1400")

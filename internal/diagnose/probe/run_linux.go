@@ -21,15 +21,24 @@ const connectTimeout = time.Second
 
 // Run probes all targets of a plan at the same time.
 func Run(ctx context.Context, plan Plan) Result {
-	result := Result{Paths: make([]Path, len(plan.Targets))}
+	result := Result{Paths: make([]Path, len(plan.Targets)), WaysIn: map[netip.AddrPort]bool{}}
 	var probes sync.WaitGroup
 	for i, target := range plan.Targets {
 		probes.Go(func() { result.Paths[i] = probePath(ctx, &plan, target) })
 	}
-	if len(plan.Services) > 0 {
-		result.ServiceAnswers = reachesService(ctx, &plan)
+	answers := make([]bool, len(plan.WaysIn))
+	for i, way := range plan.WaysIn {
+		probes.Go(func() { answers[i] = reachesAny(ctx, plan.ServicePatience, way) })
 	}
+	var services []netip.AddrPort
+	for _, addr := range plan.Services {
+		services = append(services, netip.AddrPortFrom(addr, Port))
+	}
+	result.ServiceAnswers = len(services) > 0 && reachesAny(ctx, plan.ServicePatience, services...)
 	probes.Wait()
+	for i, way := range plan.WaysIn {
+		result.WaysIn[way] = answers[i]
+	}
 	return result
 }
 
@@ -53,7 +62,30 @@ func probePath(ctx context.Context, plan *Plan, target Target) Path {
 	if path.Resolves = path.Answers || isResolved(target.To); path.Answers && plan.MTU > 0 {
 		path.Largest = e.findLargest(ctx, plan.MTU, plan.Patience)
 	}
+	if path.Answers && !target.IsGateway {
+		path.SeenAs = askForSource(ctx, plan, target.To)
+	}
 	return path
+}
+
+// askForSource returns the source that another pod sees, or the zero Addr if it does not answer.
+func askForSource(ctx context.Context, plan *Plan, pod netip.Addr) (source netip.Addr) {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(pod, Port)))
+	if err != nil {
+		return source
+	}
+	defer conn.Close()
+	answer := make([]byte, smallPacketBytes)
+	for end := time.Now().Add(plan.Patience); !source.IsValid() && time.Now().Before(end) && ctx.Err() == nil; {
+		next := time.Now().Add(resendInterval)
+		_, _ = conn.Write([]byte(plan.Token + sourceQuestion)) // The next round repeats it.
+		_ = conn.SetReadDeadline(next)
+		n, _ := conn.Read(answer)
+		if source, err = netip.ParseAddr(string(answer[:n])); err != nil {
+			clock.Sleep(ctx, time.Until(next), nil)
+		}
+	}
+	return source
 }
 
 // isResolved reports whether the kernel knows the MAC address of a neighbour.
@@ -64,10 +96,10 @@ func isResolved(addr netip.Addr) bool {
 	})
 }
 
-func reachesService(ctx context.Context, plan *Plan) bool {
-	ctx, cancel := context.WithTimeout(ctx, plan.ServicePatience)
+func reachesAny(ctx context.Context, patience time.Duration, services ...netip.AddrPort) bool {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for !slices.ContainsFunc(plan.Services, func(addr netip.Addr) bool { return isGreetedBy(ctx, addr) }) {
+	for !slices.ContainsFunc(services, func(service netip.AddrPort) bool { return isGreetedBy(ctx, service) }) {
 		if !clock.Sleep(ctx, resendInterval, nil) {
 			return false
 		}
@@ -75,8 +107,8 @@ func reachesService(ctx context.Context, plan *Plan) bool {
 	return true
 }
 
-func isGreetedBy(ctx context.Context, addr netip.Addr) bool {
-	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "tcp", netip.AddrPortFrom(addr, Port).String())
+func isGreetedBy(ctx context.Context, service netip.AddrPort) bool {
+	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, "tcp", service.String())
 	if err != nil {
 		return false
 	}

@@ -70,6 +70,9 @@ func (s *Server) greet() error {
 	}
 }
 
+// sourceQuestion follows the token in a datagram that asks for its own source address. Any other datagram comes back.
+const sourceQuestion = "?"
+
 func (s *Server) echo(conn net.PacketConn) error {
 	buffer := make([]byte, maxPacketBytes)
 	for {
@@ -77,9 +80,13 @@ func (s *Server) echo(conn net.PacketConn) error {
 		if err != nil {
 			return err
 		}
-		if bytes.HasPrefix(buffer[:n], []byte(s.token)) {
-			_, _ = conn.WriteTo(buffer[:n], from) // The sender notices a loss.
+		answer := buffer[:n]
+		if sender, ok := from.(*net.UDPAddr); ok && string(answer) == s.token+sourceQuestion {
+			answer = []byte(sender.IP.String())
+		} else if !bytes.HasPrefix(answer, []byte(s.token)) {
+			continue
 		}
+		_, _ = conn.WriteTo(answer, from) // The sender notices a loss.
 	}
 }
 

@@ -20,9 +20,10 @@ func (s *cliSession) newTryCommand() *cobra.Command {
 		Use:   "try NETWORK",
 		Short: "Find out whether a network works on the nodes and their switches",
 		Long: "Start a pod in a network on each node, and show what it reaches: its gateway, pods on other nodes, its own node and a\n" +
-			"Service, and with packets of which size. Then move one address to another node, and show how long the gateway takes\n" +
-			"to follow. Each failure has its likely cause, and what to ask of the network team.\n\n" +
-			"The command creates these pods in your namespace, with a Service, its pod in the default network, and a Job that owns\n" +
+			"Service, and with packets of which size. Show whether its node reaches the other pods through a Service, and whether\n" +
+			"they see its address as the source. Then move one address to another node, and show how long the gateway takes to\n" +
+			"follow. Each failure has its likely cause, and what to ask of the network team.\n\n" +
+			"The command creates these pods in your namespace, with two Services, a pod in the default network, and a Job that owns\n" +
 			"them all. They are removed at the end, also if you interrupt it. The pods have the image of their node's agent and no\n" +
 			"privileges, tolerate all taints, and take up to half of the pool's free addresses, or two. They send only to the pool's\n" +
 			"gateway and to each other. If a pod does not reach the gateway, its node's agent tries that too.\n\n" +
@@ -100,7 +101,7 @@ func (s *cliSession) runTrial(ctx context.Context, o trial.Options, selector str
 
 func (s *cliSession) printTrial(report *trial.Report) error {
 	a := commandOutput{kind: "Trial", fields: report, items: "nodes"}
-	for _, name := range []string{"NODE", "LINK", "ADDRESS", "GATEWAY", "OTHER NODE", "OWN NODE", "SERVICE", "PACKET"} {
+	for _, name := range []string{"NODE", "LINK", "ADDRESS", "GATEWAY", "OTHER NODE", "OWN NODE", "SERVICE", "PACKET", "WAY IN", "SOURCE"} {
 		a.columns = append(a.columns, tableColumn{name: name, tone: toneOfVerdict})
 	}
 	for _, row := range report.Rows {
@@ -114,7 +115,9 @@ func (s *cliSession) printTrial(report *trial.Report) error {
 			}
 		}
 		a.names = append(a.names, "node/"+row.Node)
-		a.rows = append(a.rows, []string{row.Node, row.Link, address, string(row.Gateway), string(row.OtherNode), string(row.OwnNode), string(row.Service), largest})
+		a.rows = append(a.rows, []string{
+			row.Node, row.Link, address, string(row.Gateway), string(row.OtherNode), string(row.OwnNode), string(row.Service), largest, string(row.WayIn), string(row.Source),
+		})
 	}
 	if s.fitsTerminal() { // The last columns may not fit, and the verdicts matter more than link and address.
 		a.columns = slices.Concat(a.columns[:1], a.columns[3:], a.columns[1:3])

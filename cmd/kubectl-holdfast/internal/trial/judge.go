@@ -50,6 +50,10 @@ type Row struct {
 	OtherNode Outcome    `json:"otherNode"`
 	OwnNode   Outcome    `json:"ownNode"`
 	Service   Outcome    `json:"service"`
+	// WayIn is about this node as the client of a Service whose pod is in the network, and Source about the address that
+	// other hosts see.
+	WayIn  Outcome `json:"wayIn"`
+	Source Outcome `json:"source"`
 	// LargestPacket is 0 if it is not known. It should equal MTU, which is that of the pod's interface.
 	LargestPacket int `json:"largestPacket,omitempty"`
 	MTU           int `json:"mtu,omitempty"`
@@ -118,7 +122,7 @@ func (v *verdicts) note(format string, args ...any) {
 }
 
 func (v *verdicts) judgeNode(o *observation) {
-	row := Row{Node: o.node.Name, Link: string(NotTried), Gateway: NotTried, OtherNode: NotTried, OwnNode: NotTried, Service: NotTried}
+	row := Row{Node: o.node.Name, Link: string(NotTried), Gateway: NotTried, OtherNode: NotTried, OwnNode: NotTried, Service: NotTried, WayIn: NotTried, Source: NotTried}
 	switch {
 	case o.notStarted != "":
 		row.Link = string(Fails)
@@ -137,6 +141,7 @@ func (v *verdicts) judgeNode(o *observation) {
 	for _, a := range o.addresses {
 		row.Address, row.Gateway = a.prefix.Addr(), v.judgeGateway(o, a)
 		row.OtherNode, row.LargestPacket = v.judgePeers(o, a, row.Gateway), v.judgeSizes(o, a)
+		row.WayIn, row.Source = v.judgeWayIn(o, a, row.Gateway), v.judgeSource(o, a)
 		v.Rows = append(v.Rows, row)
 	}
 }
@@ -152,7 +157,7 @@ func (o *observation) pathTo(addr netip.Addr) (probe.Path, bool) {
 // peerPath is the way to another pod, and that pod's own way to its gateway.
 type peerPath struct {
 	probe.Path
-	node       string
+	peer       *observation
 	toGateway  probe.Path
 	hasGateway bool
 }
@@ -164,7 +169,7 @@ func (o *observation) peerPaths(a address) (paths []peerPath) {
 			i := slices.IndexFunc(peer.addresses, func(other address) bool { return other.prefix.Addr() == path.To })
 			if i >= 0 && path.From == a.prefix.Addr() {
 				toGateway, hasGateway := peer.pathTo(peer.addresses[i].gateway)
-				paths = append(paths, peerPath{path, peer.node.Name, toGateway, hasGateway})
+				paths = append(paths, peerPath{path, peer, toGateway, hasGateway})
 			}
 		}
 	}
@@ -241,7 +246,7 @@ func (v *verdicts) judgePeers(o *observation, a address, gateway Outcome) Outcom
 	isDroppedLater := false
 	for _, p := range judged {
 		if !p.Answers {
-			silent, isDroppedLater = append(silent, p.node), p.Resolves || !a.prefix.Contains(p.To)
+			silent, isDroppedLater = append(silent, p.peer.node.Name), p.Resolves || !a.prefix.Contains(p.To)
 		}
 	}
 	switch {

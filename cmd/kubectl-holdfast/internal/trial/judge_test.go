@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -24,6 +25,9 @@ type world struct {
 	// fromNode is what a node sees whose pod does not find the gateway.
 	fromNode *nodeView
 	plugin   string
+	// closes keeps a node from reaching a pod through a Service, and seenAs replaces the source of a node's pod.
+	closes func(from, to string) bool
+	seenAs map[string]string
 }
 
 func touches(ends ...string) func(from, to string) bool {
@@ -39,8 +43,9 @@ func (w world) observe() (seen []*observation) {
 		prefix := netip.MustParsePrefix(fmt.Sprintf("10.0.0.1%d/24", i))
 		names[prefix.Addr()], names[gateway] = name, "gateway"
 		seen = append(seen, &observation{
-			node: Node{Name: name}, link: nodeinfo.Link{MTU: 1500}, addresses: []address{{prefix, "lan", gateway}},
-			isReady: true, result: probe.Result{ServiceAnswers: true}, fromNode: map[netip.Addr]nodeView{},
+			node: Node{Name: name}, link: nodeinfo.Link{MTU: 1500, Addresses: []netip.Prefix{prefix, netip.MustParsePrefix("10.0.0.77/24")}}, addresses: []address{{prefix, "lan", gateway}},
+			isReady: true, result: probe.Result{ServiceAnswers: true, WaysIn: map[netip.AddrPort]bool{}}, fromNode: map[netip.Addr]nodeView{},
+			waysIn: offerWayIn(&corev1.Pod{Spec: corev1.PodSpec{Containers: make([]corev1.Container, 1)}}, i, []netip.Addr{netip.MustParseAddr("10.96.0.9")}),
 		})
 	}
 	choosePeers(seen)
@@ -54,7 +59,16 @@ func (w world) observe() (seen []*observation) {
 			if path.Answers && w.limit != nil && w.limit(from, to) > 0 {
 				path.Largest = w.limit(from, to)
 			}
+			if path.Answers && !target.IsGateway {
+				path.SeenAs = netip.MustParseAddr(cmp.Or(w.seenAs[from], target.From.String()))
+			}
 			o.result.Paths = append(o.result.Paths, path)
+		}
+		for _, way := range o.waysToPeers() {
+			from, to := o.node.Name, seen[way.Port()-firstWayIn].node.Name
+			o.result.WaysIn[way] = !slices.ContainsFunc([]func(from, to string) bool{w.closes, w.drops, w.filters}, func(is func(from, to string) bool) bool {
+				return is != nil && is(from, to)
+			})
 		}
 		if w.fromNode != nil {
 			o.fromNode[gateway] = *w.fromNode
@@ -110,7 +124,11 @@ func TestFailureIsPutOnItsOwnNodesWithTheCauseThatFits(t *testing.T) {
 		"the same, unevenly": {world{limit: func(from, to string) int {
 			return limited(map[bool]int{true: 1404, false: 1400}[to == "gateway"], touches("d"))(from, to)
 		}}, "d", "more than 1400 bytes"},
-		"small MTU of a trunk": {world{limit: limited(1450, betweenPods)}, "a b c d e", "on the way to other nodes"},
+		"closed VLAN":            {world{closes: always}, "a b c d e", "route between the nodes and 10.0.0.0/24"},
+		"node without a route":   {world{closes: func(from, _ string) bool { return from == "c" }}, "c", "the nodes have no route"},
+		"second address":         {world{seenAs: map[string]string{"b": "10.0.0.77"}}, "b", "sees the pod as 10.0.0.77, and not as 10.0.0.11 the interface has that address too"},
+		"route through the node": {world{seenAs: map[string]string{"b": "10.0.0.2"}}, "b", "hijackCIDR"},
+		"small MTU of a trunk":   {world{limit: limited(1450, betweenPods)}, "a b c d e", "on the way to other nodes"},
 	} {
 		seen := test.observe()
 		move := chooseMove(seen)

@@ -30,7 +30,7 @@ import (
 
 const (
 	containerName = "probe"
-	// A pod with roleProbe is in the network. The one with roleBackend is in the default network, behind the Service.
+	// A pod with roleProbe is in the network. The one with roleBackend is in the default network. Each role has a Service.
 	roleProbe, roleBackend = "probe", "backend"
 	instanceLabel          = "app.kubernetes.io/instance"
 	roleLabel              = "app.kubernetes.io/component"
@@ -97,9 +97,12 @@ func (t *trial) createOwner(ctx context.Context) error {
 func (t *trial) removeAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*t.StartTimeout)
 	defer cancel()
-	errService := t.kube.Services(t.Namespace).Delete(ctx, t.id, metav1.DeleteOptions{})
+	var errServices error
+	for _, role := range []string{roleBackend, roleProbe} {
+		errServices = errors.Join(errServices, ignoreNotFound(t.kube.Services(t.Namespace).Delete(ctx, t.id+"-"+role, metav1.DeleteOptions{})))
+	}
 	errJob := t.jobs(t.kube.REST().Delete()).Name(t.id).Param("propagationPolicy", string(metav1.DeletePropagationBackground)).Do(ctx).Error()
-	return errors.Join(ignoreNotFound(errService), ignoreNotFound(errJob), t.deletePods(ctx, roleProbe+","+roleBackend))
+	return errors.Join(errServices, ignoreNotFound(errJob), t.deletePods(ctx, roleProbe+","+roleBackend))
 }
 
 func ignoreNotFound(err error) error {
@@ -206,10 +209,10 @@ func (t *trial) podNamed(name string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: t.Namespace, Name: name}}
 }
 
-// createService creates the Service of the backend, and returns its addresses.
-func (t *trial) createService(ctx context.Context) (addresses []netip.Addr, err error) {
-	service, err := t.kube.Services(t.Namespace).Create(ctx, &corev1.Service{ObjectMeta: t.meta(t.id, roleBackend), Spec: corev1.ServiceSpec{
-		Selector: map[string]string{instanceLabel: t.id, roleLabel: roleBackend}, Ports: []corev1.ServicePort{{Port: probe.Port}},
+// createService creates the Service of the pods with a role, and returns its addresses.
+func (t *trial) createService(ctx context.Context, role string, ports ...corev1.ServicePort) (addresses []netip.Addr, err error) {
+	service, err := t.kube.Services(t.Namespace).Create(ctx, &corev1.Service{ObjectMeta: t.meta(t.id+"-"+role, role), Spec: corev1.ServiceSpec{
+		Selector: map[string]string{instanceLabel: t.id, roleLabel: role}, Ports: ports,
 		PublishNotReadyAddresses: true, IPFamilyPolicy: new(corev1.IPFamilyPolicyPreferDualStack),
 	}}, metav1.CreateOptions{})
 	if err != nil {

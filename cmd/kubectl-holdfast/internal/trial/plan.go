@@ -320,8 +320,16 @@ func (p *Plan) describeAddress(node Node, prefix netip.Prefix) (address, bool) {
 		spec, err := p.pools[name].Spec.OnNode(node.labels)
 		if err == nil && spec.Has(prefix.Addr()) {
 			gateway, _ := netip.ParseAddr(spec.Gateway) // A pool may have none.
-			return address{prefix, name, gateway}, true
+			return address{prefix, name, onLink(gateway, p.Interface)}, true
 		}
 	}
 	return address{}, false
+}
+
+// onLink gives a link-local gateway the zone without which no packet can be sent to it.
+func onLink(gateway netip.Addr, link string) netip.Addr {
+	if !gateway.IsLinkLocalUnicast() {
+		return gateway
+	}
+	return gateway.WithZone(link)
 }

@@ -4,7 +4,8 @@
 //	plan.go     chooses the pools and the nodes
 //	trial.go    runs the pods, and gathers what they have seen
 //	move.go     moves an address
-//	objects.go  creates the pods and the Service, and removes them
+//	wayin.go    tries a Service whose pods are in the network, and the source that other hosts see
+//	objects.go  creates the pods and the Services, and removes them
 //	judge.go    turns what was seen into a table, with the likely cause of each failure
 package trial
 
@@ -48,10 +49,12 @@ type trial struct {
 	explainer *refusal.Explainer
 	// step is told what begins next.
 	step func(text string)
-	// id is the name of the Job and of the Service, and begins those of the pods.
+	// id is the name of the Job, and begins those of the Services and the pods.
 	id       string
 	owner    metav1.OwnerReference
 	podCount int
+	// ofBackend has the addresses of the Service in the default network, and ofProbes those of the one in the tried network.
+	ofBackend, ofProbes []netip.Addr
 }
 
 func newTrial(r *reader.Reader, plan *Plan, step func(text string)) *trial {
@@ -82,9 +85,13 @@ func (t *trial) tryAllNodes(ctx context.Context) (all []*observation, move *Move
 	if err != nil {
 		return nil, nil, err
 	}
-	services, err := t.createService(ctx)
-	if err != nil {
+	if t.ofBackend, err = t.createService(ctx, roleBackend, corev1.ServicePort{Port: probe.Port}); err != nil {
 		return nil, nil, err
+	}
+	if t.Interface == FirstInterface { // The first group is the largest.
+		if t.ofProbes, err = t.createService(ctx, roleProbe, waysIn(len(t.Groups[0]))...); err != nil {
+			return nil, nil, err
+		}
 	}
 	for i, group := range t.Groups {
 		if len(t.Groups) > 1 {
@@ -92,7 +99,7 @@ func (t *trial) tryAllNodes(ctx context.Context) (all []*observation, move *Move
 		} else {
 			t.step("Starting a pod on each node")
 		}
-		seen, err := t.tryNodes(ctx, group, backend, services)
+		seen, err := t.tryNodes(ctx, group, backend)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -123,6 +130,8 @@ type observation struct {
 	notStarted, notProbed string
 	link                  nodeinfo.Link
 	addresses             []address
+	// waysIn lead to the pod through a Service.
+	waysIn []netip.AddrPort
 	// peers are the pods that it sends to.
 	peers []*observation
 	// isReady is set if the kubelet's probe has reached the pod.
@@ -153,30 +162,35 @@ func (o *observation) recordStart(why obstacle) {
 }
 
 // tryNodes starts a pod on each node, and has the pods probe.
-func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod, services []netip.Addr) ([]*observation, error) {
+func (t *trial) tryNodes(ctx context.Context, nodes []Node, backend *corev1.Pod) ([]*observation, error) {
 	seen, names := make([]*observation, len(nodes)), []string{backend.Name}
 	for i, node := range nodes {
-		pod, err := t.createPod(ctx, t.newServerPod(node, roleProbe))
-		if err != nil {
+		pod := t.newServerPod(node, roleProbe)
+		ways := offerWayIn(pod, i, t.ofProbes)
+		if _, err := t.createPod(ctx, pod); err != nil {
 			return nil, err
 		}
-		seen[i], names = &observation{node: node, pod: pod.Name, fromNode: map[netip.Addr]nodeView{}}, append(names, pod.Name)
+		seen[i], names = &observation{node: node, pod: pod.Name, waysIn: ways, fromNode: map[netip.Addr]nodeView{}}, append(names, pod.Name)
 	}
 	notStarted, err := t.awaitPods(ctx, names, t.StartTimeout, func(pod *corev1.Pod) bool { return pod.Status.Phase == corev1.PodRunning })
 	if err != nil {
 		return nil, err
 	}
+	services := t.ofBackend
 	for _, o := range seen {
 		o.recordStart(notStarted[o.pod])
 		if o.noService = notStarted[backend.Name].text; o.noService != "" {
 			services = nil
 		}
 	}
-	t.step("Sending packets to the gateway, the other nodes and a Service")
+	t.step("Sending packets to the gateway, the other nodes and Services")
 	forEachRunning(seen, func(o *observation) error { return t.readInterface(ctx, o) })
 	choosePeers(seen)
 	forEachRunning(seen, func(o *observation) (err error) {
-		plan := probe.Plan{Token: t.id, MTU: o.link.MTU, Patience: answerPatience, Targets: o.targets(), Services: services, ServicePatience: servicePatience}
+		plan := probe.Plan{
+			Token: t.id, MTU: o.link.MTU, Patience: answerPatience, Targets: o.targets(),
+			Services: services, WaysIn: o.waysToPeers(), ServicePatience: servicePatience,
+		}
 		if o.result, err = t.probeFrom(ctx, t.podNamed(o.pod), containerName, plan); err == nil {
 			t.lookFromNode(ctx, o)
 		}
@@ -278,11 +292,11 @@ func (t *trial) lookFromNode(ctx context.Context, o *observation) {
 		links := t.reader.DescribeNodes(ctx, []*corev1.Pod{o.node.agent})[o.node.Name]
 		master, _ := links.Find(t.Master)
 		for _, link := range slices.Concat(nodeinfo.Links{master}, links) {
-			i := slices.IndexFunc(link.Addresses, func(p netip.Prefix) bool { return p.Contains(a.gateway) })
+			i := slices.IndexFunc(link.Addresses, func(p netip.Prefix) bool { return p.Contains(a.prefix.Addr()) })
 			if i < 0 {
 				continue
 			}
-			target := probe.Target{From: link.Addresses[i].Addr(), To: a.gateway, IsGateway: true}
+			target := probe.Target{From: link.Addresses[i].Addr(), To: onLink(a.gateway, link.Name), IsGateway: true}
 			result, err := t.probeFrom(ctx, o.node.agent, reader.AgentContainer, probe.Plan{Token: t.id, Patience: answerPatience / 2, Targets: []probe.Target{target}})
 			if err == nil && len(result.Paths) == 1 {
 				o.fromNode[a.gateway] = nodeView{link: link, isMaster: link.Name == master.Name, findsGateway: result.Paths[0].Resolves}
