@@ -160,7 +160,7 @@ guest-plugins:
 	mkdir -p $(GUEST_PLUGINS)
 	go build -ldflags "-s -w -X main.version=v1.2.3" -o $(GUEST_PLUGINS)/ ./cmd/holdfast-cni
 	for name in spiderpool coordinator ifacer holdfast-quiet; do ln -f $(GUEST_PLUGINS)/holdfast-cni $(GUEST_PLUGINS)/$$name; done
-	go -C kind/programs build -ldflags "-s -w" -o $(GUEST_PLUGINS)/ github.com/containernetworking/plugins/plugins/{main/{bridge,host-device,ipvlan,macvlan,vlan},meta/portmap}
+	go -C kind/programs build -ldflags "-s -w" -o $(GUEST_PLUGINS)/ github.com/containernetworking/plugins/plugins/{main/{bridge,host-device,ipvlan,macvlan,vlan},meta/{portmap,sbr}}
 
 .PHONY: kind-test
 kind-test: $(BIN)/gotestsum kind-up ## where kind/up gets its images from, with registries on loopback (as root, 5 min)

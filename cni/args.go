@@ -14,7 +14,7 @@ type podCNIArgs struct {
 	// K8S_POD_INFRA_CONTAINER_ID repeats CNI_CONTAINERID.
 	K8S_POD_INFRA_CONTAINER_ID types.UnmarshallableString
 	// IP is the static address that the pod requests (static.go). MAC is the MAC address that the pod
-	// requests, which only other plugins use.
+	// requests (mac.go).
 	IP  types.UnmarshallableString
 	MAC types.UnmarshallableString
 }

@@ -66,11 +66,20 @@ type ipamConfig struct {
 	MatchMasterSubnet bool     `json:"match_master_subnet"`
 	// CleanGateway is nil if the key is missing. The keys of a former IPAM then decide (former.go).
 	CleanGateway *bool `json:"clean_gateway"`
+	// SLAAC says whether the interface forms addresses in advertised prefixes. Without the key, only a further interface
+	// without an IPv6 address does.
+	SLAAC *bool `json:"slaac"`
+	// MACPrefix is the podMACPrefix of the network's coordinator, which runs only when the interface is up.
+	MACPrefix string `json:"mac_prefix"`
+	// Announce is false if the coordinator is among the network's plugins, and so announces the addresses.
+	Announce *bool `json:"announce"`
 	// CoordinatorIsNext is set if the coordinator directly follows the main plugin, and so can end the probe.
 	CoordinatorIsNext bool `json:"coordinator_is_next"`
 	// Socket is DefaultSocket if the key is missing.
 	Socket string `json:"ipam_unix_socket_path"`
 }
+
+func (c *ipamConfig) hasCoordinator() bool { return c.Announce != nil && !*c.Announce }
 
 // parseConfig decodes a network configuration. Errors are *types.Error with
 // ErrDecodingFailure or ErrInvalidNetworkConfig.

@@ -25,8 +25,8 @@ const (
 const ipConflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
 
 // addWithoutConflict requests addresses from the agent until it gets some that no other host has. If the coordinator
-// is the next plugin, that one may have to end the probe.
-func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network, coordinatorIsNext bool) (*AddResult, error) {
+// is the next plugin, that one may have to end the probe. prepare is called before each probe.
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network, coordinatorIsNext bool, prepare func(*AddResult) error) (*AddResult, error) {
 	// The MTU comes first, because the pod's port may be lowering it while the agent looks for an address.
 	if err := network.KeepBridgeMTU(ctx); err != nil {
 		return nil, err
@@ -42,6 +42,9 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 			if err := checkUplink(ctx, network, answer); err != nil {
 				return nil, err
 			}
+		}
+		if err := prepare(answer); err != nil {
+			return nil, err
 		}
 		found, err := probeAddressesAndGateways(ctx, answer.Addresses, &request, coordinatorIsNext)
 		if err != nil {
@@ -130,6 +133,9 @@ func probeError(addresses []Address, err error) error {
 	hasNoNeighbours := errors.Is(err, detect.ErrNoLink) || errors.Is(err, detect.ErrNoNeighbours)
 	if err == nil || hasNoNeighbours || !isRequired && detect.IsOffLink(err) {
 		return nil
+	}
+	if inUse := macInUseError(err); inUse != nil {
+		return inUse
 	}
 	advice := "the request is retried; if it keeps failing, set ipam.probeAddresses=false"
 	if isRequired {

@@ -144,6 +144,10 @@ type AddResult struct {
 	// NoDefaultRoute is set if the pod declines a default route on the interface. The plugin then omits a
 	// default route that the network configuration lists.
 	NoDefaultRoute bool `json:"noDefaultRoute,omitempty"`
+	// MACPrefix is the podMACPrefix of the SpiderCoordinator.
+	MACPrefix string `json:"macPrefix,omitempty"`
+	// KeepForwarding is set if the pod's forwarding may be its own choice, and not what it has inherited from the node.
+	KeepForwarding bool `json:"keepForwarding,omitempty"`
 	// DNS holds the DNS settings of the network configuration. The plugin sets the field, not the agent.
 	DNS types.DNS `json:"-"`
 }

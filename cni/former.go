@@ -105,16 +105,20 @@ func (s *formerSection) applyTo(answer *AddResult) error {
 	if err := s.ranges.CheckVersions(has4, has6); err != nil {
 		return err
 	}
+	answer.Routes, answer.DNS = s.routesWith(answer), s.dns
+	return nil
+}
+
+// routesWith returns the routes of an answer together with the section's.
+func (s *formerSection) routesWith(answer *AddResult) []Route {
 	routes := slices.Clone(s.routes)
 	if answer.NoDefaultRoute {
 		routes = slices.DeleteFunc(routes, func(r Route) bool { return r.isInMainTable() && r.Destination.Bits() == 0 })
 	}
 	// A route of the section replaces the pool's route to the same network: the kernel may reject a duplicate.
-	answer.Routes = append(slices.DeleteFunc(answer.Routes, func(ofPool Route) bool {
+	return append(slices.DeleteFunc(slices.Clone(answer.Routes), func(ofPool Route) bool {
 		return slices.ContainsFunc(routes, func(r Route) bool { return r.isInMainTable() && r.Destination.Masked() == ofPool.Destination })
 	}), routes...)
-	answer.DNS = s.dns
-	return nil
 }
 
 // explainStaticAddressError adds the key "addresses" to an error of the agent about one of its addresses. The

@@ -12,6 +12,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
 
+	"github.com/holdfast-ipam/holdfast/cni/internal/announce"
+	"github.com/holdfast-ipam/holdfast/cni/internal/podlink"
 	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 )
 
@@ -23,16 +25,30 @@ func Versions() version.PluginInfo {
 }
 
 // Add implements ADD (CNI spec, section 2). It requests the addresses of an interface from the agent and
-// prints them in the CNI version of the configuration. Add first checks the link
-// (link.go) and probes whether the addresses are in use (conflictprobe.go). All verbs return errors of type
+// prints them in the CNI version of the configuration. Add first checks the node's link (link.go), prepares the
+// pod's (prepare.go), and probes whether the addresses are in use (conflictprobe.go). All verbs return errors of type
 // *types.Error. The messages of Add's errors contain [AddFailed].
 func Add(ctx context.Context, args *skel.CmdArgs) error {
-	answer, err := Allocate(ctx, args)
+	conf, err := parseConfig(args.StdinData)
 	if err != nil {
-		return err
+		return asAddError(err)
 	}
-	if err := announceAddresses(ctx, args, answer); err != nil {
-		return Printable(err, AddFailed+": ")
+	link := &podlink.Interface{Netns: args.Netns, Name: args.IfName}
+	answer, err := conf.allocate(ctx, args, link, false)
+	if err != nil {
+		return asAddError(err)
+	}
+	// A virtual machine may still run on another node.
+	if !answer.Machine && !conf.IPAM.hasCoordinator() {
+		err = announce.Result(ctx, args, answer.Result())
+	}
+	// The plugin bridge turns IPv6 on by itself, after it has turned off the duplicate address detection for which it
+	// would otherwise wait.
+	if leavesIPv6Off := conf.Type == "bridge" && answer.hasIPv6(); err == nil && !leavesIPv6Off {
+		err = link.ReleaseIPv6()
+	}
+	if err != nil {
+		return asAddError(Printable(cmp.Or(macInUseError(err), err), ""))
 	}
 	cniVersion, err := new(version.ConfigDecoder).Decode(args.StdinData)
 	if err != nil {
@@ -41,58 +57,74 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	return types.PrintResult(answer.Result(), cniVersion)
 }
 
-// Allocate requests addresses as [Add] does, but returns them instead of printing them. It is meant for a
-// plugin that configures the interface itself.
-func Allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
-	answer, err := allocateAddresses(ctx, args)
-	if cause, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(cause.Msg, AddFailed) {
-		return nil, types.NewError(cause.Code, AddFailed+": "+cause.Msg, cause.Details)
-	}
-	return answer, err
-}
-
-func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
+// Allocate requests addresses as [Add] does, and passes them to configure instead of printing them. It is meant for a
+// plugin that configures the interface itself. IPv6 may be off on the interface until configure has returned.
+func Allocate(ctx context.Context, args *skel.CmdArgs, configure func(*AddResult) error) error {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
-		return nil, err
+		return asAddError(err)
 	}
+	link := &podlink.Interface{Netns: args.Netns, Name: args.IfName}
+	answer, err := conf.allocate(ctx, args, link, true)
+	if err != nil {
+		return asAddError(err)
+	}
+	if err := configure(answer); err != nil {
+		return err
+	}
+	return Printable(link.ReleaseIPv6(), "")
+}
+
+// asAddError makes the message of a *types.Error contain [AddFailed].
+func asAddError(err error) error {
+	if cause, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(cause.Msg, AddFailed) {
+		return types.NewError(cause.Code, AddFailed+": "+cause.Msg, cause.Details)
+	}
+	return err
+}
+
+func (c *networkConfig) allocate(ctx context.Context, args *skel.CmdArgs, podLink *podlink.Interface, derivesMachineMAC bool) (*AddResult, error) {
 	pod, err := ParsePod(args.Args)
 	if err != nil {
 		return nil, err
 	}
-	master, err := conf.masterForSubnetMatch()
+	master, err := c.masterForSubnetMatch()
 	if err != nil {
 		return nil, err
 	}
-	static, err := conf.staticAddresses(args.Args)
+	static, err := c.staticAddresses(args.Args)
 	if err != nil {
 		return nil, err
 	}
-	former, err := conf.loadFormerSection(args.StdinData, len(static) > 0)
+	former, err := c.loadFormerSection(args.StdinData, len(static) > 0)
 	if err != nil {
 		return nil, err
 	}
-	isCleanGatewayImplied := conf.IPAM.CleanGateway == nil && former.impliesCleanGateway(args.IfName)
-	cleanGateway := cmp.Or(conf.IPAM.CleanGateway, &isCleanGatewayImplied)
+	wishes := linkWishes{ipam: c.IPAM, ifName: args.IfName, derivesMachineMAC: derivesMachineMAC, former: former}
+	if wishes.namedMAC, err = NamedMAC(args); err != nil {
+		return nil, err
+	}
+	isCleanGatewayImplied := c.IPAM.CleanGateway == nil && former.impliesCleanGateway(args.IfName)
+	cleanGateway := cmp.Or(c.IPAM.CleanGateway, &isCleanGatewayImplied)
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
 	link := uplink.Describe(args.StdinData, args.Netns, args.IfName)
-	answer, err := addWithoutConflict(ctx, conf.newAgentClient(AddPatience), AddRequest{
+	answer, err := addWithoutConflict(ctx, c.newAgentClient(AddPatience), AddRequest{
 		Attachment:          Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
-		Network:             conf.Name,
-		Plugin:              conf.Type,
+		Network:             c.Name,
+		Plugin:              c.Type,
 		IsGateway:           link.IsGateway || link.IsDefaultGateway,
-		Link:                conf.parentNameWithVLAN(),
+		Link:                c.parentNameWithVLAN(),
 		Netns:               args.Netns,
-		DefaultIPv4Pools:    conf.IPAM.DefaultIPv4Pools,
-		DefaultIPv6Pools:    conf.IPAM.DefaultIPv6Pools,
+		DefaultIPv4Pools:    c.IPAM.DefaultIPv4Pools,
+		DefaultIPv6Pools:    c.IPAM.DefaultIPv6Pools,
 		CleanGateway:        *cleanGateway,
 		CleanGatewayImplied: isCleanGatewayImplied,
 		Master:              master,
 		Chosen:              append(static, former.ranges.Static()...),
 		Ranges:              former.ranges,
 		Routes:              former.competing,
-	}, link, conf.IPAM.CoordinatorIsNext)
+	}, link, c.IPAM.CoordinatorIsNext, func(answer *AddResult) error { return wishes.prepare(podLink, answer) })
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")
 	}

@@ -127,8 +127,8 @@ func TestPluginsStayWithinTheirSystemCalls(t *testing.T) {
 		invocation   func(verb string) (stdin string, env []string)
 		budgets      [2]int
 	}{
-		{"the IPAM", "spiderpool", ipam(`,"announce":false`), [2]int{92, 45}},
-		{"the IPAM without a coordinator", "spiderpool", ipam(""), [2]int{160, 45}},
+		{"the IPAM", "spiderpool", ipam(`,"announce":false`), [2]int{140, 45}},
+		{"the IPAM without a coordinator", "spiderpool", ipam(""), [2]int{195, 45}},
 		{"the coordinator", "coordinator", func(verb string) (string, []string) { return p.invocation(verb, "eth0", "") }, [2]int{560, 175}},
 	} {
 		// On a busy host, a plugin polls for the carrier. So the least of several runs counts.

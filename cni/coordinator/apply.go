@@ -24,7 +24,7 @@ func (p *interfacePlan) apply(node, pod *netnsHandle, nodeState, podState *netns
 		nodeState.putLink(nodeEnd)
 		podState.putLink(podEnd)
 	}
-	if err := p.applyNICSettings(pod); err != nil {
+	if err := errors.Join(p.applyNICSettings(pod), p.routerRank.apply(pod, p.nic), makeUsable(pod, podState.link(p.nic), p.tentative)); err != nil {
 		return err
 	}
 	if err := p.pod.apply(pod, podState, podEnd.name); err != nil {
@@ -97,7 +97,7 @@ func (d *namespacePlan) apply(target *netnsHandle, now *netnsSnapshot, vethName 
 }
 
 // applyRouting adds the planned neighbours, routes and rules to a network namespace, and removes the stale
-// routes and neighbours. The parameter now is a current snapshot of that namespace.
+// ones. The parameter now is a current snapshot of that namespace.
 func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error {
 	for _, n := range d.neighbours {
 		if slices.Contains(now.neighbours, n) {
@@ -135,6 +135,11 @@ func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error 
 		}
 		if err := in.RuleAdd(r.toNetlink()); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add the rule %d for table %d: %w", r.priority, r.table, err)
+		}
+	}
+	for _, r := range d.staleRules {
+		if err := in.RuleDel(r.toNetlink()); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("remove %s: %w", r, err)
 		}
 	}
 	return d.removeStaleRoutesAndNeighbours(in, now)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/netip"
 	"path/filepath"
 
@@ -145,7 +144,7 @@ type interfaceSettings struct {
 	routeNICFromPod, routeNICFromNetwork bool
 	// expectedInterfaces lists the interfaces that the pod will have, or is nil if they are unknown.
 	expectedInterfaces []string
-	macPrefix          []byte
+	macPrefix          cni.MACPrefix
 	// hijackCIDRs are the networks that the pod reaches through its node. detectedPodCIDRs are the cluster's
 	// pod networks as the agent detected them, some of which may be on the pod's own link.
 	hijackCIDRs, detectedPodCIDRs []netip.Prefix
@@ -213,23 +212,8 @@ func (s *interfaceSettings) setKernelSettings(c *networkConfig, cluster *cni.Coo
 			return configError(fmt.Sprintf("vethLinkAddress %q is not an IP address", c.VethLinkAddress), "use an address without a prefix length, like 169.254.100.1, or omit it")
 		}
 	}
-	s.macPrefix, err = parseMACPrefix(cmp.Or(c.PodMACPrefix, cluster.PodMACPrefix))
+	s.macPrefix, err = cni.ParseMACPrefix(cmp.Or(c.PodMACPrefix, cluster.PodMACPrefix))
 	return err
-}
-
-// parseMACPrefix returns the two bytes of a prefix like 0a:1b, or nil for none.
-func parseMACPrefix(text string) ([]byte, error) {
-	if text == "" {
-		return nil, nil
-	}
-	mac, err := net.ParseMAC(text + ":00:00:00:00")
-	if err != nil || len(text) != len("0a:1b") {
-		return nil, configError(fmt.Sprintf("podMACPrefix %q is not two bytes", text), "use two bytes in hexadecimal, like 0a:1b")
-	}
-	if mac[0]&1 != 0 {
-		return nil, configError(fmt.Sprintf("podMACPrefix %q is that of group addresses", text), "use an even first byte, like 0a:1b")
-	}
-	return mac[:2], nil
 }
 
 func (s *interfaceSettings) setCIDRsRoutedViaNode(c *networkConfig, cluster *cni.Coordination) error {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -75,6 +76,11 @@ func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*networ
 	if err != nil || s.mode == modeDisabled {
 		return conf, nil, err
 	}
+	if s.macPrefix != nil {
+		if named, _ := cni.NamedMAC(args); named != nil { // An invalid one has failed an earlier plugin.
+			s.macPrefix = nil
+		}
+	}
 	return conf, s, nil
 }
 
@@ -97,13 +103,14 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	if err != nil {
 		return nil, err
 	}
-	if s.macPrefix != nil {
+	changesMAC := nic != nil && !bytes.HasPrefix(nic.Attrs().HardwareAddr, s.macPrefix)
+	if changesMAC {
 		if err := c.endProbe(ctx, args, r.result); err != nil {
 			return nil, err
 		}
 	}
 	p, err := c.planAndApply(&r, args.StdinData, node, pod)
-	if err == nil && s.macPrefix == nil {
+	if err == nil && !changesMAC {
 		err = c.endProbe(ctx, args, r.result)
 	}
 	if err != nil {
@@ -113,15 +120,14 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	if err := announce.Addresses(ctx, args, r.pod.link(args.IfName).globalIPs(), r.result, p.misinformed); err != nil {
 		return nil, err
 	}
-	if p.mac == nil {
-		return c.PrevResult, nil
-	}
+	// The main plugin has noted the MAC address before it called the IPAM.
+	mac, result := cmp.Or(p.mac.String(), r.pod.link(args.IfName).mac), c.PrevResult
 	for _, i := range r.result.Interfaces {
-		if i.Name == args.IfName && i.Sandbox != "" {
-			i.Mac = p.mac.String()
+		if i.Name == args.IfName && i.Sandbox != "" && i.Mac != mac && (i.Mac != "" || p.mac != nil) {
+			i.Mac, result = mac, r.result
 		}
 	}
-	return r.result, nil
+	return result, nil
 }
 
 // planAndApply plans the configuration of an interface and applies it. ADDs of different pods run side by side under
@@ -202,6 +208,7 @@ func (r *planInput) readSnapshotsAndPlan(node, pod *netnsHandle) (_ *interfacePl
 	if r.pod, err = pod.readSnapshotWithoutNeighbours(); err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
+	r.pod = r.pod.withoutLearned()
 	if r.node, err = node.readSnapshotForPod(hostVethName(r.containerID), r.pod.link(r.firstNIC), r.pod.link(r.ifName)); err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}

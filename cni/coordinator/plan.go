@@ -47,6 +47,10 @@ type interfacePlan struct {
 	// misinformed lists the hosts that may have cached the MAC address that mac replaces. Applying the plan
 	// sets it.
 	misinformed []netip.Addr
+	// routerRank says where the default routes that the interface learns stand among those of the pod.
+	routerRank routerRank
+	// tentative lists the interface's addresses that need not wait for duplicate address detection.
+	tentative []tentativeAddress
 	// pair is the veth pair to create between pod and node. It is nil if the interface uses an existing pair.
 	pair *vethPair
 	pod  namespacePlan
@@ -70,6 +74,7 @@ type namespacePlan struct {
 
 	staleRoutes     []route
 	staleNeighbours []neighbour
+	staleRules      []routingRule
 }
 
 // sysctl is a value for a file below /proc/sys/net. If optional is set, the file may be missing, as in
@@ -136,10 +141,11 @@ func newPlanner(r planInput) (*interfacePlanner, error) {
 	p.nodeAddrs = nodeAddressesPodNeeds(r.node, p.nodeDev, addrs)
 	p.addBridgeAddresses()
 	if len(addrs) > 0 && p.macPrefix != nil {
-		b := addrs[0].prefix.Addr().AsSlice()
-		p.plan.mac = slices.Concat(p.macPrefix, b[len(b)-4:]) // The MAC address ends like the first IP address.
+		p.plan.mac = p.macPrefix.For(addrs[0].prefix.Addr())
 	}
 	p.planSysctls()
+	p.planRouterRank()
+	p.planTentativeAddresses()
 	p.planNodeRoutesToPod()
 	for _, f := range ipFamilies() {
 		if err := p.planPodRouting(f); err != nil {
@@ -359,7 +365,7 @@ func (p *interfacePlanner) sourceAddress(f ipFamily) netip.Addr {
 			continue
 		}
 		for _, a := range nic.globalAddrsOf(f) {
-			if !a.tentative {
+			if !a.tentative || slices.ContainsFunc(p.plan.tentative, func(t tentativeAddress) bool { return t.prefix == a.prefix }) {
 				return a.prefix.Addr()
 			}
 		}

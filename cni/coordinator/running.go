@@ -61,7 +61,8 @@ func replanRunningPod(requests []planInput, pod, node *netnsSnapshot) (podPlan, 
 	if len(requests) == 0 {
 		return podPlan, nodePlan, nil
 	}
-	now, obsolete := pod.withAssignedAddressesOnly(requests), pod.coordinatorRoutes()
+	declared := pod.withoutLearned()
+	now, obsolete := declared.withAssignedAddressesOnly(requests), declared.coordinatorRoutes()
 	var connected []string
 	var assigned []netip.Addr
 	for _, r := range requests {

@@ -75,6 +75,10 @@ type interfaceAddress struct {
 	// tentative is set if the address has not passed duplicate address detection, and so cannot be a source
 	// (RFC 4862, section 5.4).
 	tentative bool
+	// duplicate is set in addition if the detection has found another holder.
+	duplicate bool
+	// expires is set for an IPv6 address with a lifetime, as SLAAC and DHCPv6 make them.
+	expires bool
 }
 
 // route is a route to a network through one interface. A multipath route of the kernel is represented by one

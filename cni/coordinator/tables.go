@@ -33,7 +33,7 @@ func (p *interfacePlanner) planPerNICRouteTables(f ipFamily) ([]int, error) {
 		if nic == p.nic || nic == owner || nic.name == p.firstNIC || len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 || p.isUncoordinatedNICWithTable(nic) {
 			p.planNICRouteTable(f, nic, p.assignRouteTable(nic))
 			if owner != nil && nic != owner {
-				p.removeMainDefaultRoutes(f, nic)
+				p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)...)
 			}
 		}
 	}
@@ -164,19 +164,21 @@ func (r route) wouldOverwrite(other route) bool {
 	return r.table == other.table && r.destination == other.destination && metricsCollide
 }
 
-func (p *interfacePlanner) removeMainDefaultRoutes(f ipFamily, nic *link) {
-	p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)...)
-	if f == ipv6 {
-		// The next router advertisement would restore the route (RFC 4861, section 6.3.4).
-		p.plan.pod.sysctls = append(p.plan.pod.sysctls, sysctl{"ipv6/conf/" + nic.name + "/accept_ra_defrtr", "0", true})
-	}
-}
-
 // routeTableFromSourceRules returns the routing table that the pod's existing rules select for packets from the
 // addresses of nic. It returns 0 if there is no such rule.
 func (p *interfacePlanner) routeTableFromSourceRules(nic *link) int {
-	for _, r := range p.pod.rules {
-		if r.priority == sourceRulePriority && !r.hasOtherSelectors && slices.ContainsFunc(nic.globalAddrs(), func(a interfaceAddress) bool { return hostPrefix(a.prefix.Addr()) == r.from }) {
+	for _, addr := range nic.globalIPs() {
+		if table := p.pod.tableForSource(addr); table != 0 {
+			return table
+		}
+	}
+	return 0
+}
+
+// tableForSource returns the table of the coordinator's rule for packets from an address, or 0.
+func (s *netnsSnapshot) tableForSource(addr netip.Addr) int {
+	for _, r := range s.rules {
+		if r.priority == sourceRulePriority && !r.hasOtherSelectors && r.from == hostPrefix(addr) {
 			return r.table
 		}
 	}

@@ -32,6 +32,12 @@ func New(t testing.TB) *Namespace {
 	if testing.Short() {
 		t.Skip("short mode leaves network namespaces out")
 	}
+	return Require(t)
+}
+
+// Require is [New] for a test that is never skipped.
+func Require(t testing.TB) *Namespace {
+	t.Helper()
 	n := &Namespace{calls: make(chan func())}
 	made := make(chan error)
 	go func() {

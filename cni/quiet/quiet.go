@@ -17,10 +17,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
@@ -47,21 +45,23 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	if err != nil {
 		return types.NewError(types.ErrInvalidNetworkConfig, "invalid configuration of the plugin holdfast-quiet", err.Error())
 	}
-	answer, err := cni.Allocate(ctx, args)
-	if err != nil {
-		return err
-	}
-	if conf.mac == nil && answer.Machine {
-		conf.mac = deriveMAC(answer.Addresses[0].Prefix.Addr())
-	}
-	if err := ns.WithNetNSPath(args.Netns, func(ns.NetNS) error { return configureInterface(args.IfName, conf.mac, answer) }); err != nil {
-		return types.NewError(types.ErrInternal, "configure interface "+args.IfName+" of the pod", err.Error())
-	}
-	result, own := conf.prevResult, answer.Result()
-	if !answer.Machine {
+	var own *current.Result
+	result := conf.prevResult
+	if err := cni.Allocate(ctx, args, func(answer *cni.AddResult) error {
+		if err := ns.WithNetNSPath(args.Netns, func(ns.NetNS) error {
+			return configureInterface(result.Interfaces[conf.interfaceIndex], answer)
+		}); err != nil {
+			return types.NewError(types.ErrInternal, "configure interface "+args.IfName+" of the pod", err.Error())
+		}
+		if own = answer.Result(); answer.Machine {
+			return nil
+		}
 		if err := announce.Result(ctx, args, own); err != nil {
 			return types.NewError(types.ErrInternal, err.Error(), "the request is retried")
 		}
+		return nil
+	}); err != nil {
+		return err
 	}
 	for _, ip := range own.IPs {
 		ip.Interface = &conf.interfaceIndex
@@ -70,7 +70,6 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	if result.DNS.IsEmpty() {
 		result.DNS = own.DNS
 	}
-	result.Interfaces[conf.interfaceIndex].Mac = cmp.Or(conf.mac.String(), result.Interfaces[conf.interfaceIndex].Mac)
 	return types.PrintResult(result, conf.cniVersion)
 }
 
@@ -79,16 +78,11 @@ type networkConfig struct {
 	prevResult *current.Result
 	// interfaceIndex is the index of the pod's interface in prevResult.Interfaces.
 	interfaceIndex int
-	// mac is the MAC address that the pod requests, or nil.
-	mac net.HardwareAddr
 }
 
 func parseConfig(args *skel.CmdArgs) (conf networkConfig, err error) {
-	var text struct {
-		types.NetConf
-		RuntimeConfig struct{ MAC string }
-	}
-	if err := errors.Join(json.Unmarshal(args.StdinData, &text), version.ParsePrevResult(&text.NetConf)); err != nil {
+	var text types.NetConf
+	if err := errors.Join(json.Unmarshal(args.StdinData, &text), version.ParsePrevResult(&text)); err != nil {
 		return conf, err
 	}
 	conf = networkConfig{cniVersion: text.CNIVersion, prevResult: &current.Result{}}
@@ -103,49 +97,20 @@ func parseConfig(args *skel.CmdArgs) (conf networkConfig, err error) {
 	if conf.interfaceIndex < 0 {
 		return conf, fmt.Errorf("no earlier plugin has made interface %s: put this one behind bridge in a list of plugins", args.IfName)
 	}
-	mac := text.RuntimeConfig.MAC
-	for pair := range strings.SplitSeq(args.Args, ";") {
-		if passed, ok := strings.CutPrefix(pair, "MAC="); ok {
-			mac = cmp.Or(mac, passed)
-		}
-	}
-	if mac != "" {
-		conf.mac, err = net.ParseMAC(mac)
-	}
-	return conf, err
+	return conf, nil
 }
 
-// deriveMAC returns a locally administered MAC address that ends in the last bytes of addr. All pods of one
-// virtual machine thus get the same MAC address. They need that because a virtual machine without a
-// configured MAC address inherits its pod's, and KubeVirt's DHCP server answers only the pod's MAC address.
-func deriveMAC(addr netip.Addr) net.HardwareAddr {
-	if addr.Is4() {
-		return append(net.HardwareAddr{0x0a, 0x48}, addr.AsSlice()...)
-	}
-	return append(net.HardwareAddr{0x0e}, addr.AsSlice()[11:]...)
-}
-
-// configureInterface sets the MAC address, addresses and routes of the interface, and sets it up. It must run
-// in the pod's network namespace.
-func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResult) error {
-	link, err := netlink.LinkByName(ifname)
+// configureInterface sets the addresses and routes of the interface, sets it up, and notes its MAC address in
+// inResult. It must run in the pod's network namespace.
+func configureInterface(inResult *current.Interface, answer *cni.AddResult) error {
+	link, err := netlink.LinkByName(inResult.Name)
 	if err != nil {
 		return err
 	}
-	prepare := func(link *netlink.LinkAttrs) error { return announce.LaterChanges(link.Name) }
+	inResult.Mac = link.Attrs().HardwareAddr.String()
 	if answer.Machine {
-		prepare = silenceInterface
-	}
-	// The probe has set the link up. It stays so if it is the pod's own, and keeps its MAC address.
-	if answer.Machine || mac != nil {
-		err = netlink.LinkSetDown(link)
-	}
-	if err := errors.Join(err, prepare(link.Attrs())); err != nil {
-		return err
-	}
-	if mac != nil {
-		if err := netlink.LinkSetHardwareAddr(link, mac); err != nil {
-			return fmt.Errorf("set the MAC address %s: %w", mac, err)
+		if err := silenceInterface(link.Attrs()); err != nil {
+			return err
 		}
 	}
 	for _, a := range answer.Addresses {

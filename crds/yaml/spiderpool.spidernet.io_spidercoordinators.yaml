@@ -151,7 +151,7 @@ spec:
                   PodMACPrefix is the first two bytes of the interfaces' MAC
                   addresses, such as 0a:1b. The other four are the last four of the IP
                   address. The first byte must be even (unicast). If it is empty, MAC
-                  addresses are not changed.
+                  addresses are not changed. Nor is one that a pod names.
                 maxLength: 5
                 type: string
               podRPFilter:

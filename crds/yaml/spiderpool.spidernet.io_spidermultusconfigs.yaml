@@ -267,7 +267,7 @@ spec:
                       PodMACPrefix is the first two bytes of the interfaces' MAC
                       addresses, such as 0a:1b. The other four are the last four of the IP
                       address. The first byte must be even (unicast). If it is empty, MAC
-                      addresses are not changed.
+                      addresses are not changed. Nor is one that a pod names.
                     maxLength: 5
                     type: string
                   podRPFilter:
@@ -476,6 +476,12 @@ spec:
                         maxLength: 16
                         type: string
                     type: object
+                  slaac:
+                    description: |-
+                      SLAAC says whether the interfaces also form IPv6 addresses in the prefixes
+                      that routers advertise. If it is not set, only a further interface without
+                      an IPv6 pool does. Advertised routes are learned in any case.
+                    type: boolean
                 type: object
               ipoib:
                 description: IPoIB is a network of IP over InfiniBand interfaces.

@@ -95,6 +95,10 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 	}
 	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
+	result.KeepForwarding = a.keepsForwarding(q, pod, result.Machine)
+	if sc := a.effectiveCoordinator(); sc != nil {
+		result.MACPrefix = sc.Spec.PodMACPrefix
+	}
 	if pod == nil {
 		return result, nil
 	}

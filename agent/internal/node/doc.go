@@ -11,7 +11,7 @@
 //   - server.go serves the socket, and logs and counts each request; errors.go builds the error messages.
 //   - add.go handles ADD. acquire.go has its loop, candidates.go the order of the addresses that it tries, and match.go
 //     the kept ones. request.go builds the request to package lease, detail.go computes the gateway and routes of an
-//     address, and notices.go records warnings for the author of the pod.
+//     address, forwarding.go says whether the pod stays a router, and notices.go records warnings for its author.
 //   - del.go handles DEL, CHECK and GC, conflict.go chooses the probe and handles its findings, and release.go
 //     handles the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.

@@ -4,7 +4,6 @@ package announce
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"net/netip"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"go4.org/netipx"
 
 	"github.com/holdfast-ipam/holdfast/cni/detect"
-	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // maxNeighboursAsked limits the requests with which an ADD corrects the caches of neighbours.
@@ -76,13 +74,4 @@ func routersOf(result *current.Result, ifName string) (routers []netip.Addr) {
 	}
 	slices.SortFunc(routers, netip.Addr.Compare)
 	return slices.Compact(routers)
-}
-
-// LaterChanges makes the kernel announce an interface's addresses when the interface comes up again, or gets another MAC
-// address. That does not replace [Addresses]: the kernel sends at once, even if a bridge's port does not forward yet.
-// The function must run in the pod's network namespace.
-func LaterChanges(ifName string) error {
-	return errors.Join(
-		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", ifName, "arp_notify"), "1"),
-		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", ifName, "ndisc_notify"), "1"))
 }

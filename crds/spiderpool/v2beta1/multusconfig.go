@@ -173,6 +173,11 @@ type NetworkIPAM struct {
 	// +optional
 	// +kubebuilder:default=true
 	Enabled *bool `json:"enabled,omitempty"`
+	// SLAAC says whether the interfaces also form IPv6 addresses in the prefixes
+	// that routers advertise. If it is not set, only a further interface without
+	// an IPv6 pool does. Advertised routes are learned in any case.
+	// +optional
+	SLAAC *bool `json:"slaac,omitempty"`
 	// LogOptions has no effect, because Holdfast's plugins write no log files.
 	// +optional
 	LogOptions *LogOptions `json:"logOptions,omitempty"`

@@ -534,6 +534,11 @@ func (in *NetworkIPAM) DeepCopyInto(out *NetworkIPAM) {
 		*out = new(bool)
 		**out = **in
 	}
+	if in.SLAAC != nil {
+		in, out := &in.SLAAC, &out.SLAAC
+		*out = new(bool)
+		**out = **in
+	}
 	if in.LogOptions != nil {
 		in, out := &in.LogOptions, &out.LogOptions
 		*out = new(LogOptions)

@@ -108,7 +108,21 @@ func SlimPod(pod *corev1.Pod) {
 		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds,
 		ResourceClaims:                slices.Clone(pod.Spec.ResourceClaims[:min(len(pod.Spec.ResourceClaims), Interfaces+1)]),
 		Containers:                    firstUnfinishedContainer(pod),
+		SecurityContext:               ForwardingOf(pod),
 	}
+}
+
+// ForwardingOf returns a security context with only the first sysctl by which a pod turns forwarding on, or nil.
+func ForwardingOf(pod *corev1.Pod) *corev1.PodSecurityContext {
+	if pod.Spec.SecurityContext == nil {
+		return nil
+	}
+	for _, s := range pod.Spec.SecurityContext.Sysctls {
+		if (strings.HasSuffix(s.Name, "ip_forward") || strings.HasSuffix(s.Name, "forwarding")) && s.Value != "0" {
+			return &corev1.PodSecurityContext{Sysctls: []corev1.Sysctl{{Name: Name(s.Name), Value: "1"}}}
+		}
+	}
+	return nil
 }
 
 // firstUnfinishedContainer returns the name of one container whose end the status does not show, if there is any.

@@ -234,6 +234,9 @@ type ipamConf struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool,omitempty"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool,omitempty"`
 	MatchMasterSubnet bool     `json:"match_master_subnet,omitempty"`
+	SLAAC             *bool    `json:"slaac,omitempty"`
+	// MACPrefix lets the interface have its MAC address before it is up.
+	MACPrefix string `json:"mac_prefix,omitempty"`
 	// Announce is false if the coordinator announces the addresses, and otherwise nil.
 	Announce *bool `json:"announce,omitempty"`
 	// CoordinatorIsNext lets the probe for other holders of an address overlap with the plugins. A plugin in between
@@ -248,9 +251,12 @@ func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) 
 		return nil
 	}
 	conf := &ipamConf{Type: "spiderpool"}
+	if spec.IPAM != nil {
+		conf.SLAAC = spec.IPAM.SLAAC
+	}
 	// The mode that turns the coordinator off is spelled "disable" or "disabled".
 	if hasCoordinator(spec) && !strings.HasPrefix(buildCoordinatorConf(spec.Coordinator).Mode, "disable") {
-		conf.Announce = new(false)
+		conf.Announce, conf.MACPrefix = new(false), buildCoordinatorConf(spec.Coordinator).PodMACPrefix
 		conf.CoordinatorIsNext = spec.CNIType == v2beta1.CNITypeMacvlan && len(spec.ChainCNIJSONData) == 0
 	}
 	if pools != nil {

@@ -133,6 +133,7 @@ func reviewFieldsOfHoldfast(c *ClusterSnapshot, found *findings) {
 		add(spec.SinglePlugin, FindingUnsupported, object, "spec.singlePlugin", "Spiderpool drops it, and renders a list of plugins"+writeCustom)
 		add(spec.AllowPersistentIPs, FindingWorksDifferently, object, "spec.allowPersistentIPs", "Spiderpool drops it: virtual machines get no IPAMClaims")
 		add(spec.OVS != nil && spec.OVS.Local, FindingWorksDifferently, object, "spec.ovs.local", "Spiderpool drops it, and checks no bridge")
+		add(spec.IPAM != nil && spec.IPAM.SLAAC != nil, FindingWorksDifferently, object, "spec.ipam.slaac", "Spiderpool drops it: every interface forms addresses in advertised prefixes")
 		overridesDisableIPAM := spec.IPAM != nil && spec.IPAM.Enabled != nil && *spec.IPAM.Enabled == spec.DisableIPAM
 		add(overridesDisableIPAM, FindingWorksDifferently, object, "spec.ipam.enabled", fmt.Sprintf("a Spiderpool without this field follows spec.disableIPAM, which says the opposite: set that to %t", !spec.DisableIPAM))
 	}

@@ -80,46 +80,6 @@ func subscribeToNftables() (*netlink.Conn, error) {
 	})
 }
 
-// watchPodAddresses records the addresses that processes in pods add and remove, until ctx ends.
-func (k *Keeper) watchPodAddresses(ctx context.Context) error {
-	conn, err := subscribe(unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		[]bpf.Instruction{bpf.RetConstant{Val: bpfAcceptWholeMessage}})
-	if err == nil {
-		// Notifications then also come from every network namespace that an interface of the node leads to.
-		err = conn.SetOption(netlink.ListenAllNSID, true)
-	}
-	if err != nil { // The container may lack the capability NET_BROADCAST.
-		k.Print(fmt.Sprintf("watch the addresses in pods: %v: those that processes in pods add are noticed late", err))
-		return nil
-	}
-	return receiveNotifications(ctx, conn, func(messages ...netlink.Message) {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		for _, m := range messages {
-			if addr := parseAddressMessage(m.Data); addr.IsValid() {
-				k.records.Readdressed = append(k.records.Readdressed, coordinator.Readdressed{Addr: addr, Gone: m.Header.Type == unix.RTM_DELADDR})
-				clock.Wake(k.podsChanged)
-			}
-		}
-	})
-}
-
-// parseAddressMessage returns the address in a netlink notification, a struct ifaddrmsg followed by
-// attributes. It returns the zero Addr if the address does not have global scope.
-func parseAddressMessage(data []byte) (addr netip.Addr) {
-	if len(data) < unix.SizeofIfAddrmsg || data[3] != unix.RT_SCOPE_UNIVERSE {
-		return addr
-	}
-	attributes, err := netlink.NewAttributeDecoder(data[unix.SizeofIfAddrmsg:])
-	for err == nil && attributes.Next() {
-		isFallback := attributes.Type() == unix.IFA_ADDRESS && !addr.IsValid()
-		if attributes.Type() == unix.IFA_LOCAL || isFallback {
-			addr, _ = netip.AddrFromSlice(attributes.Bytes())
-		}
-	}
-	return addr
-}
-
 // receiveNotifications passes the notifications from conn to handle, until ctx ends. At the start and after a
 // buffer overflow, it calls handle without messages, which means that any notification may have been missed.
 func receiveNotifications(ctx context.Context, conn *netlink.Conn, handle func(...netlink.Message)) error {
