@@ -42,6 +42,7 @@ type (
 	Volumes            = gentype.ClientWithList[*corev1.PersistentVolume, *corev1.PersistentVolumeList]
 	EndpointSlices     = gentype.ClientWithList[*discoveryv1.EndpointSlice, *discoveryv1.EndpointSliceList]
 	DaemonSets         = gentype.ClientWithList[*appsv1.DaemonSet, *appsv1.DaemonSetList]
+	Deployments        = gentype.ClientWithList[*appsv1.Deployment, *appsv1.DeploymentList]
 	Revisions          = gentype.ClientWithList[*appsv1.ControllerRevision, *appsv1.ControllerRevisionList]
 	StatefulSets       = gentype.ClientWithList[*appsv1.StatefulSet, *appsv1.StatefulSetList]
 	Leases             = gentype.ClientWithList[*coordinationv1.Lease, *coordinationv1.LeaseList]
@@ -134,6 +135,11 @@ func (c *Clients) Volumes() *Volumes {
 // EndpointSlices returns the client for EndpointSlice.
 func (c *Clients) EndpointSlices(namespace string) *EndpointSlices {
 	return typed.Kind[discoveryv1.EndpointSlice, discoveryv1.EndpointSliceList](c.groups[discoveryv1.SchemeGroupVersion], "endpointslices", namespace)
+}
+
+// Deployments returns the client for Deployment.
+func (c *Clients) Deployments(namespace string) *Deployments {
+	return typed.Kind[appsv1.Deployment, appsv1.DeploymentList](c.groups[appsv1.SchemeGroupVersion], "deployments", namespace)
 }
 
 // DaemonSets returns the client for DaemonSet.

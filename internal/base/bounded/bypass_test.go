@@ -130,7 +130,7 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 		"internal/kube/identity/retention.go": "FuzzRetention", "internal/kube/helmedits/edits.go": "FuzzPendingEdits", "internal/feature/placement/job.go": "FuzzDecoding",
 		"internal/ipam/selection/annotation.go": "FuzzPod", "internal/ipam/selection/network.go": "FuzzPod", "internal/ipam/selection/static.go": "FuzzPod",
 		"internal/feature/placement/affinity/pod.go": "FuzzPod", "internal/kube/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
-		"internal/ipam/selection/syntax.go": "FuzzPod", "internal/ipam/forecast/network.go": "FuzzNetworkConfiguration",
+		"internal/ipam/selection/syntax.go": "FuzzPod", "internal/ipam/selection/mac.go": "FuzzPod", "internal/ipam/forecast/network.go": "FuzzNetworkConfiguration",
 		"internal/controller/multus/render.go": "FuzzNetworkConfiguration",
 		"internal/kube/identity/members.go":    "FuzzObject", "internal/feature/machines/kubevirt/kubevirt.go": "FuzzObject",
 		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/feature/subnets/autopools/client.go": "FuzzObject",

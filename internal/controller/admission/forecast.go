@@ -113,7 +113,7 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		}
 		found = facts.JudgeWorkload(ctx, w)
 	}
-	return append(h.judgeWaitingPods(ctx, w, is, was), found...), nil
+	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeMACsOfOthers(ctx, w, facts)), nil
 }
 
 // certainNodes returns the nodes of a DaemonSet, or the node that a pod names. It returns nil if the scheduler chooses, and
@@ -148,7 +148,7 @@ func (h *Handler) certainNodes(ctx context.Context, w *forecast.Workload) (certa
 }
 
 func dependsOnPools(f forecast.Finding) bool {
-	return f.Reason != forecast.InvalidAnnotation && f.Reason != forecast.NoEffect && f.Reason != forecast.UnknownKey
+	return f.Reason != forecast.InvalidAnnotation && f.Reason != forecast.NoEffect && f.Reason != forecast.UnknownKey && f.Reason != forecast.SharedMAC
 }
 
 // readFacts returns the facts for a pod. Reservations and the networks of Services are read only if a rule asks for them.

@@ -54,6 +54,7 @@ func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 			}
 		}
 	}
+	found.add(w.judgeMACs(f.FixedMACs(w.Pods[0]), slices.ContainsFunc(found, func(f Finding) bool { return f.Reason == UpdateHangs }))...)
 	return found
 }
 

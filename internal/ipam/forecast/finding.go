@@ -44,6 +44,9 @@ const (
 	SecondDefaultRoute = Reason("SecondDefaultRoute")
 )
 
+// SharedMAC is the reason of a finding with which two interfaces on one link have one MAC address.
+const SharedMAC Reason = "SharedMAC"
+
 // Error returns cause and cure.
 func (f *Finding) Error() string {
 	switch {

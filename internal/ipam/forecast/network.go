@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -31,6 +32,8 @@ type Network struct {
 	Config selection.NetworkConfig
 	// Masters are the links that a node must have.
 	Masters []string
+	// MAC is the MAC address that a plugin gives every pod, or nil.
+	MAC net.HardwareAddr
 	// AllowsPersistentIPs is set if KubeVirt's ipam-extensions give each virtual machine of the network an IPAMClaim.
 	AllowsPersistentIPs bool
 
@@ -61,6 +64,7 @@ type pluginConfig struct {
 	Plugin
 	IsDefaultGateway bool
 	Master, Bridge   string
+	MAC              string
 	// Interfaces are the links of which the plugin ifacer makes the master.
 	Interfaces      []string
 	LinkInContainer bool
@@ -104,6 +108,9 @@ func (n *Network) parse(text string) error {
 	for _, p := range plugins {
 		if p.IsGateway = p.IsGateway || p.IsDefaultGateway; p.Type != "" {
 			n.Plugins = append(n.Plugins, p.Plugin)
+		}
+		if mac, err := net.ParseMAC(p.MAC); err == nil {
+			n.MAC = mac
 		}
 	}
 	main := slices.IndexFunc(plugins, func(p pluginConfig) bool { return p.IPAM != nil && string(p.IPAM) != "null" })

@@ -67,6 +67,7 @@ func (f *Facts) judgePod(stored *corev1.Pod) (found findings, served []*Interfac
 	found.add(judgeOtherIPAMs(pod, all)...)
 	found.add(judgeAnnotatedRoutes(all)...)
 	found.add(judgeStaticAddresses(pod, all)...)
+	found.add(judgeMACsOfPod(f.FixedMACs(stored))...)
 	found.add(JudgeLinks(pod, linksOf(all), f.ServiceCIDRs)...)
 	return found, served
 }

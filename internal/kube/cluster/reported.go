@@ -64,6 +64,7 @@ func readReportedAddresses(pod *corev1.Pod) (reported []lease.EndpointAddress, i
 type InterfaceStatus struct {
 	Interface string
 	IPs       []string
+	MAC       string
 }
 
 // NetworkStatus parses Multus' network-status annotation, which has one element for each interface of the

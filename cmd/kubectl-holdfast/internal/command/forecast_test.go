@@ -178,6 +178,7 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		definitionDocument("metric", lan+`, "routes": [{"dst": "0.0.0.0/0", "priority": 9}]`, ""),
 		definitionDocument("wide", lan+`, "routes": [{"dst": "10.0.0.0/8"}]`, ""), definitionDocument("narrow", lan+`, "routes": [{"dst": "172.30.0.0/16"}]`, ""),
 		definitionDocument("coordinated", `, "default_ipv4_ippool": ["gateway"]`+defaultRoute, `, {"type": "coordinator"}`),
+		strings.Replace(definitionDocument("ipvlan", lan, ""), "macvlan", "ipvlan", 1), definitionDocument("licensed", lan, `, {"type": "tuning", "mac": "02:00:00:00:07:09"}`),
 		definitionDocument("secret, namespace: default", `, "default_ipv4_ippool": ["hidden"]`, ""),
 		strings.Replace(definitionDocument("foreign", defaultRoute, ""), "spiderpool", "host-local", 1),
 		strings.Replace(definitionDocument("misnamed", lan, ""), "spiderpool", "holdfast", 1),
@@ -201,6 +202,9 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 	pod := func(annotations ...string) string { return kindDocument("Pod", strings.Join(annotations, ", ")) }
 	const static, onNet1 = `[{"name": "lan", "ips": ["10.158.2.2/24"]}]`, "ipam.spidernet.io/default-route-nic: net1"
 	web, set, daemons := kindDocument("Deployment", inNetworks(static)), kindDocument("StatefulSet", inNetworks("lan")+`, holdfast.dev/addresses: '{"net1": ["10.158.2.2"]}'`), kindDocument("DaemonSet", inNetworks(static))
+	withMAC := func(kind, network string) string {
+		return kindDocument(kind, inNetworks(`[{"name": "`+network+`", "mac": "02:00:00:00:07:01"}]`))
+	}
 	misspelt := kindDocument("Deployment", inNetworks("lna"))
 	for _, test := range [][3]string{
 		{"single quotes", pod(`k8s.v1.cni.cncf.io/networks: "[{'name': 'lan'}]"`), "k8s.v1.cni.cncf.io/networks has an invalid format"},
@@ -262,6 +266,16 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		{"a list with a stray address", withSpec(strings.Replace(set, `"10.158.2.2"`, `"10.158.2.2", "10.158.2.30", "10.158.2.4"`, 1), "replicas: 3"), "app-1 gets no address on net1"},
 		{"a list in a Deployment", strings.Replace(kindDocument("Deployment", inNetworks("lan")+", holdfast.dev/addresses: A"), ": A", `: '10.158.2.2, 10.158.2.3'`, 1), "make a pool of these"},
 
+		{"one pod with a MAC address", withMAC("StatefulSet", "lan"), ""},
+		{"replicas with one MAC address", withSpec(withMAC("StatefulSet", "lan"), "replicas: 2"), "all 2 pods of StatefulSet applies/app would share the MAC address 02:00:00:00:07:01"},
+		{"a DaemonSet with one, by another IPAM", withMAC("DaemonSet", "foreign"), "all 2 pods of DaemonSet applies/app would share"},
+		{"replicas with the network's MAC address", withSpec(kindDocument("StatefulSet", inNetworks("licensed")), "replicas: 2"), `remove "mac" from network applies/licensed`},
+		{"a rolling update with a MAC address", withMAC("Deployment", "lan"), "so two pods would share the MAC address"},
+		{"Recreate with a MAC address", withSpec(withMAC("Deployment", "lan"), "strategy: {type: Recreate}"), ""},
+		{"one MAC address for two interfaces", pod(inNetworks(`[{"name": "lan", "mac": "02:00:00:00:07:01"}, {"name": "lan", "cni-args": {"mac": "02-00-00-00-07-01"}}]`)), "net2 would share the MAC address 02:00:00:00:07:01 with net1"},
+		{"a MAC address on ipvlan", withMAC("Pod", "ipvlan"), "an ipvlan interface has that of its node"},
+		{"the MAC address of a group", strings.Replace(withMAC("Pod", "lan"), "02:", "03:", 1), "use an even first byte"},
+
 		{"the type holdfast in a network", strings.Replace(definitionDocument("new", "", ""), "spiderpool", "holdfast", 1), "is called spiderpool"},
 		{"a comma in a network", definitionDocument("new", ",", ""), "its configuration is invalid"},
 		{"two namespaces in one name", poolDocument("new", 9, 2, 9, `namespaceName: ["a,b"]`), `"a,b", which no namespace can be called`},
@@ -273,6 +287,18 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 	} {
 		c.warns(test[0], test[1], test[2])
 	}
+
+	named := func(name, document string) string { return strings.Replace(document, "name: app", "name: "+name, 1) }
+	first := named("first", withSpec(withMAC("Deployment", "lan"), "strategy: {type: Recreate}"))
+	c.apply(first)
+	c.warns("a workload with a MAC address changes", withSpec(first, "minReadySeconds: 1"), "")
+	c.warns("a second workload names it", withMAC("StatefulSet", "lan"), "net1 would share the MAC address 02:00:00:00:07:01 with Deployment first")
+	c.warns("a workload names it on another link", withMAC("StatefulSet", "one"), "")
+	c.must(c.kubectl("delete", "deployment", "first"))
+	c.apply(named("stranger, namespace: default", kindDocument("Pod", inNetworks("applies/lan")+
+		`, k8s.v1.cni.cncf.io/network-status: '[{"interface": "net1", "mac": "02:00:00:00:07:01"}]'`)))
+	c.warns("a pod of another namespace has it", withMAC("StatefulSet", "lan"), "with a pod of another namespace")
+	c.must(c.kubectl("delete", "pod", "stranger", "--namespace=default"))
 
 	c.apply(pod(inNetworks("lan")))
 	c.runs("app", "10.158.1.2")
