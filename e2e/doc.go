@@ -17,6 +17,7 @@
 //
 //	main_test.go         installs the product, runs, prints the summary
 //	scenario_test.go     the beginning and the end of each scenario
+//	underlay_test.go     the router, the foreign host and the switch that each scenario meets
 //	workload_test.go     the objects that scenarios are made of
 //	*_test.go            the scenarios, each named as the claim it checks
 package e2e

@@ -62,7 +62,7 @@ func TestPodDeletedByForceGivesItsAddressBack(t *testing.T) {
 
 func TestEndpointDeletedByHandComesBackAndThePodMovesWithItsAddress(t *testing.T) {
 	s := begin(t, "by-hand")
-	pool := s.pool("p", "10.6.28.16-10.6.28.25")
+	pool := s.wholePool("p", "10.6.28.16-10.6.28.25")
 	s.statefulSet("web", 1, template("web", pool))
 	before := s.ready("web", 1)
 	s.must(s.kubectl("", "delete", "spiderendpoint", "web-0"))

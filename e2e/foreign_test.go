@@ -27,8 +27,8 @@ func TestPodsLeaveTheAddressesOfOtherHostsAlone(t *testing.T) {
 
 	// A pod that may have another address gets one. A pod that names the machine's address waits.
 	counts := []func() time.Duration{client.countHolders(printerAddr), client.countHolders(machineAddr)}
-	s.statefulSet("cache", 1, template("cache", s.pool("any", "10.6.182.1-10.6.182.9"), onNode(node)))
-	s.statefulSet("db", 1, template("db", s.pool("moved", "10.6.182.11-10.6.182.19"), func(t *corev1.PodTemplateSpec) {
+	s.statefulSet("cache", 1, template("cache", s.wholePool("any", "10.6.182.1-10.6.182.9"), onNode(node)))
+	s.statefulSet("db", 1, template("db", s.wholePool("moved", "10.6.182.11-10.6.182.19"), func(t *corev1.PodTemplateSpec) {
 		t.Annotations["holdfast.dev/addresses"] = `{"eth0": ["10.6.182.11"]}`
 	}))
 	cache := s.ready("cache", 1)

@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,14 +106,15 @@ func TestPoolsAreNamedByInterfaceOrByPlace(t *testing.T) {
 }
 
 // oneRoute fails the scenario unless the pod's kernel has exactly this route,
-// or none, to a destination. Neither metric nor protocol matters.
+// or none, to a destination. Its metric does not matter, and advertised routes do not count.
 func (s *scenario) oneRoute(pod *corev1.Pod, to, want string) {
 	s.Helper()
 	args, version := []string{"ip"}, "-4"
 	if rest, six := strings.CutPrefix(to, "-6 "); six {
 		to, version = rest, "-6"
 	}
-	got := strings.TrimSpace(s.inPod(pod, append(args, version, "route", "show", to)...))
+	routes := strings.Split(s.inPod(pod, append(args, version, "route", "show", to)...), "\n")
+	got := strings.TrimSpace(strings.Join(slices.DeleteFunc(routes, func(r string) bool { return strings.Contains(r, "proto ra") }), "\n"))
 	if (want == "") != (got == "") || !strings.HasPrefix(got, want) || strings.Contains(got, "\n") {
 		s.Errorf("the routes of %s to %s are %q, want %q", pod.Name, to, got, want)
 	}

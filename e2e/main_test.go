@@ -68,6 +68,9 @@ func prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if said, err := c.Command(ctx, "tools/debian-packages").CombinedOutput(); err != nil {
+		return fmt.Errorf("install radvd: %w: %s", err, said)
+	}
 	if err := c.Recover(ctx); err != nil {
 		return err
 	}

@@ -86,13 +86,15 @@ func (s *scenario) interfaces(pod *corev1.Pod) map[string]netip.Prefix {
 			Local netip.Addr `json:"local"`
 			Bits  int        `json:"prefixlen"`
 			Scope string     `json:"scope"`
+			// Dynamic is set for an address by SLAAC. Each scenario ends with a look for these on eth0.
+			Dynamic bool `json:"dynamic"`
 		} `json:"addr_info"`
 	}
 	s.must(json.Unmarshal([]byte(s.inPod(pod, "ip", "-j", "addr")), &links))
 	all := map[string]netip.Prefix{}
 	for _, l := range links {
 		for _, a := range l.Addrs {
-			if a.Scope != "global" {
+			if a.Scope != "global" || a.Dynamic {
 				continue
 			}
 			key := l.Name + " IPv4"

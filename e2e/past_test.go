@@ -39,7 +39,7 @@ func TestAddressesOfAnotherAddressManagerStayWithTheirPods(t *testing.T) {
 	old := s.ready("old", before)
 	s.within(first, last, old)
 
-	pool := s.pool("p", first+"-"+last)
+	pool := s.wholePool("p", first+"-"+last)
 	s.deployment("new", size-before, template("new", pool, spread))
 	all := append(old, s.ready("new", size-before)...)
 	s.within(first, last, all)
@@ -63,7 +63,7 @@ func TestAddressesOfAnotherAddressManagerStayWithTheirPods(t *testing.T) {
 // A backup restores the pod before its StatefulSet, which then adopts it.
 func TestPodThatItsStatefulSetAdoptsKeepsItsAddressOnAnotherNode(t *testing.T) {
 	s := begin(t, "adopted")
-	pool := s.pool("p", "10.6.13.80-10.6.13.89")
+	pool := s.wholePool("p", "10.6.13.80-10.6.13.89")
 	s.bare("web-0", template("web", pool))
 	before := s.ready("web", 1)
 	s.statefulSet("web", 1, template("web", pool))
@@ -82,7 +82,7 @@ func TestPodThatItsStatefulSetAdoptsKeepsItsAddressOnAnotherNode(t *testing.T) {
 // A runtime whose shim is stopped cannot end the container. Its pod's object is gone at once.
 func TestAddressOfAContainerThatCannotBeEndedGoesToNoOtherPod(t *testing.T) {
 	s := begin(t, "stuck")
-	pool := s.pool("p", "10.6.13.90")
+	pool := s.wholePool("p", "10.6.13.90")
 	s.watchAddresses()
 	stuck := s.bare("stuck", template("stuck", pool))
 	pods := s.ready("stuck", 1)

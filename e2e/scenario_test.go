@@ -37,6 +37,7 @@ type scenario struct {
 	subnets   []string
 	// grace is how long the checker waits for status to follow.
 	grace time.Duration
+	underlay
 }
 
 // begin starts a scenario, which ends with the test. The namespace must be short,
@@ -58,6 +59,7 @@ func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 	if _, err := c.Kube.CoreV1().Namespaces().Create(s.ctx, &corev1.Namespace{ObjectMeta: meta}, metav1.CreateOptions{}); err != nil {
 		t.Fatalf("create the namespace: %v", err)
 	}
+	s.startRouter()
 	t.Cleanup(func() { s.checkNoPanic(started) })
 	t.Cleanup(s.end)
 	return s
@@ -67,6 +69,7 @@ func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 // removes them, and does it again: then nothing may be left of them.
 func (s *scenario) end() {
 	s.check("with its pods")
+	s.checkUnderlay()
 	if s.Failed() {
 		s.diagnose()
 	}

@@ -23,7 +23,7 @@ import (
 
 func TestTenAddressesServeTenPodsOnThreeNodesAndTheEleventhWaits(t *testing.T) {
 	s := begin(t, "ten")
-	pool := s.pool("p", "10.6.13.1-10.6.13.10")
+	pool := s.wholePool("p", "10.6.13.1-10.6.13.10")
 	s.deployment("fill", 10, template("fill", pool, spread))
 	pods := s.ready("fill", 10)
 	s.within("10.6.13.1", "10.6.13.10", pods)
@@ -68,7 +68,7 @@ func nodesOf(pods []corev1.Pod) []string {
 func TestStoppedAgentWithholdsOnlyWhatItHolds(t *testing.T) {
 	s := begin(t, "agent-away")
 	const first, last, size = "10.6.13.16", "10.6.13.25", 10
-	pool := s.pool("p", first+"-"+last)
+	pool := s.wholePool("p", first+"-"+last)
 	away := s.workers()[1]
 	s.deployment("there", 2, template("there", pool, onNode(away)))
 	s.ready("there", 2)
@@ -158,7 +158,7 @@ func TestOverlappingPoolsNeverGiveOneAddressTwice(t *testing.T) {
 	s := begin(t, "overlap")
 	s.watchAddresses()
 	const first, last = "10.6.13.40", "10.6.13.51"
-	left := s.pool("left", first+"-"+last)
+	left := s.wholePool("left", first+"-"+last)
 	right := s.overlappingPool("right", left, first+"-"+last)
 	s.deployment("left", 6, template("left", left, spread))
 	s.deployment("right", 6, template("right", right, spread))

@@ -35,7 +35,7 @@ func (s *scenario) becomeSpiderpools() {
 func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	s := begin(t, "taken")
 	const first, last = "10.6.13.200", "10.6.13.215"
-	pool := s.pool("p", first+"-"+last)
+	pool := s.wholePool("p", first+"-"+last)
 	s.statefulSet("db", 3, template("db", pool, spread))
 	s.deployment("web", 4, template("web", pool, spread))
 	database, web := s.ready("db", 3), s.ready("web", 4)

@@ -100,10 +100,11 @@ func upgradesAndRollsBack(t *testing.T, release string, values ...string) {
 	s := begin(t, fmt.Sprint("release-", strings.ReplaceAll(release, ".", "-"), "-", len(values)))
 	// The last release's Multus does not repeat a DEL that has failed while an agent was replaced.
 	s.grace = 2 * time.Minute
+	s.hasOlderPods = true
 	s.installRelease(release, values...)
 	kind := s.multusKind()
 	s.watchAddresses()
-	pool := s.pool("p", "10.6.20.1-10.6.20.120")
+	pool := s.wholePool("p", "10.6.20.1-10.6.20.120")
 	const size = 6
 	for _, app := range []string{"db", "anew"} {
 		s.statefulSet(app, size, template(app, pool, spread))

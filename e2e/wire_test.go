@@ -29,7 +29,7 @@ type wiredHost struct {
 // wiredHost plugs a host with an address of 10.6.0.0/16 into the underlay, until the scenario ends.
 func (s *scenario) wiredHost(addr string) *wiredHost {
 	s.Helper()
-	h, b := &wiredHost{Namespace: nettest.New(s.T), s: s}, netip.MustParseAddr(addr).As4()
+	h, b := &wiredHost{Namespace: nettest.Require(s.T), s: s}, netip.MustParseAddr(addr).As4()
 	port := fmt.Sprintf("hf-%d-%d", b[2], b[3])
 	s.shell(`bridge=br-$(docker network inspect --format '{{.Id}}' holdfast-underlay | head -c 12)
 ip link add "$1" up master "$bridge" type veth peer eth0 netns "$2"`, port, h.Path)

@@ -25,8 +25,15 @@ const (
 	networkAnnotation = "v1.multus-cni.io/default-network"
 )
 
-// pool creates a pool in the underlay network with these addresses.
+// pool creates a pool in the underlay network with these addresses. If it is roomy, a foreign host has the first one.
 func (s *scenario) pool(name string, ips ...string) string {
+	s.Helper()
+	s.occupyFirstAddress(&v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips})
+	return s.wholePool(name, ips...)
+}
+
+// wholePool is pool without the foreign host, for a scenario that needs or counts every address.
+func (s *scenario) wholePool(name string, ips ...string) string {
 	s.Helper()
 	return s.poolWith(name, v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips})
 }

@@ -25,7 +25,7 @@ import (
 const nodesNetwork, servicesNetwork = 254, 255
 
 // These hosts have the same numbers in each lab.
-const routerHost, peerHost = 1, 50
+const routerHost, peerHost, foreignHost = 1, 50, 101
 
 // lab is a switch that filters VLANs, with a router and a peer behind tagged links. The nodes' network is untagged,
 // and the pods' network is VLAN 120.
@@ -48,6 +48,52 @@ func newLab(t *testing.T) *lab {
 	l.ip(l.peer, tagged+addresses("v120", l.network, peerHost)+routes("default", "default", both(l.network, routerHost)))
 	serve(t, l.peer)
 	return l
+}
+
+// makeReal has the router advertise the pods' prefix, and gives the peer the first addresses of the usual pools.
+func (l *lab) makeReal() {
+	l.t.Helper()
+	l.ip(l.peer, addresses("v120", l.network, foreignHost))
+	l.peer.Set(l.t, "0", "ipv6/conf/v120/accept_ra")
+	l.router.Advertise(l.t, "v120", nettest.Advertisement{Prefix: netip.PrefixFrom(both(l.network, 0)[1], 64)})
+}
+
+// isAsDeclared ends the test unless a pod has learned the router, and has and uses only the addresses of its pools.
+func (l *lab) isAsDeclared(p *pod) {
+	l.t.Helper()
+	l.within(patience, "the pod hears the router", func() error {
+		if counter := strings.Fields(p.Run(l.t, "grep", "InRouterAdvertisements", "/proc/net/dev_snmp6/eth0")); counter[1] == "0" {
+			return errors.New("no advertisement has come")
+		}
+		return nil
+	})
+	if formed := p.Run(l.t, "ip", "-6", "address", "show", "dynamic"); formed != "" {
+		l.t.Errorf("the pod has formed an address:\n%s", formed)
+	}
+	for family, own := range p.addrs {
+		seen, err := p.Ask(l.t, "tcp", netip.Addr{}, netip.AddrPortFrom(both(l.network, peerHost)[family], serverPort))
+		if seen != own.String() || own == both(l.network, foreignHost)[family] {
+			l.t.Errorf("the pod has %s, the peer sees %q (%v), and a foreign host has %s", own, seen, err, both(l.network, foreignHost))
+		}
+	}
+}
+
+// switchHasSeenOnly fails the test if the switch has a MAC address on a node's ports that is neither the pod's nor one
+// of the node's own links, or if it lacks the pod's.
+func (n *node) switchHasSeenOnly(p *pod, earlier map[string]string) {
+	n.t.Helper()
+	own := strings.Fields(p.Run(n.t, "ip", "-brief", "link", "show", "eth0"))[2]
+	ofNode, table := n.Run(n.t, "ip", "link"), n.sw.LearnedMACs(n.t)
+	isOfNode := func(port string) bool { return strings.HasSuffix(port, n.port("")) }
+	for mac, port := range table {
+		if isOfNode(port) && mac != own && earlier[mac] == "" && !strings.Contains(ofNode, mac) {
+			n.t.Errorf("the switch has seen %s on %s, and the pod has %s", mac, port, own)
+		}
+	}
+	// A bond in the mode balance-tlb or balance-alb sends from the MAC addresses of its NICs.
+	if !isOfNode(table[own]) && !strings.Contains(n.Run(n.t, "ip", "-details", "link"), "lb ") {
+		n.t.Errorf("the switch has the pod's %s on port %q", own, table[own])
+	}
 }
 
 // newHost returns a namespace whose IPv6 addresses work at once.

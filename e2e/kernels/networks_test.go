@@ -39,17 +39,18 @@ func TestWholeNetworks(t *testing.T) {
 	t.Run("bridge", func(t *testing.T) { wholeNetwork(t, "bridge", uplink{keys: "name: br0"}) })
 }
 
-// wholeNetwork has a conflict, a peer, Services, a move and a pulled cable, all in both IP versions.
+// wholeNetwork has an advertising router, conflicts, a peer, Services, a move and a pulled cable, all in both IP versions.
 func wholeNetwork(t *testing.T, cniType string, u uplink) {
 	t.Parallel()
 	l := newLab(t)
+	l.makeReal()
 	a, b := l.node(nodeA, 11, u.lag), l.node(nodeB, 12, u.lag)
 	if cniType == "bridge" {
 		a.addBridge()
 		b.addBridge()
 	}
 	config := l.render(spec(cniType, u.keys+", vlanID: 120"))
-	pools := l.pools(101, 109)
+	pools := l.pools(foreignHost, 109)
 
 	// The node's first pod creates the links, and has to find the conflict while they come up.
 	conflicts := both(l.network, peerHost)
@@ -59,6 +60,7 @@ func wholeNetwork(t *testing.T, cniType string, u uplink) {
 	first := a.start(db)
 	l.reaches("the peer reaches the pod", l.peer, first.addrs)
 	l.reaches("the pod reaches the peer", first.Namespace, both(l.network, peerHost))
+	l.isAsDeclared(first)
 	l.reaches("the pod reaches its node", first.Namespace, both(nodesNetwork, a.host))
 	l.reaches("the node reaches its pod", a.Namespace, first.addrs)
 	l.reaches("another node reaches the pod", b.Namespace, first.addrs)
@@ -78,6 +80,7 @@ func wholeNetwork(t *testing.T, cniType string, u uplink) {
 	}
 	l.remember(l.peer, first.addrs)
 	l.remember(l.router, first.addrs)
+	earlier := l.sw.LearnedMACs(t)
 	moved := b.start(db)
 	if u.lag == "802.3ad" {
 		b.switchReceivesOn("e1", "e2")
@@ -88,6 +91,7 @@ func wholeNetwork(t *testing.T, cniType string, u uplink) {
 	l.hasLearnt("the peer", l.peer, moved)
 	l.hasLearnt("the router", l.router, moved)
 	l.reaches("the peer reaches the moved pod", l.peer, moved.addrs)
+	b.switchHasSeenOnly(moved, earlier)
 
 	if strings.Contains(u.keys, "bond") {
 		for _, nic := range []string{"e1", "e2"} {
@@ -161,6 +165,24 @@ func (n *node) awaitActiveNIC(name string) {
 		})
 		return err
 	})
+}
+
+// The plugin vlan ignores the MAC address that a pod names, and ipvlan cannot give it.
+func TestPodGetsTheMACAddressThatItNamesOrDoesNotStart(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	a, pools := l.node(nodeA, 11, ""), l.pools(101, 109)
+	named := func(cniType, master string) workload {
+		w := newWorkload(l.render(spec(cniType, "master: ["+master+"], vlanID: 120")), pools)
+		w.mac = "02:00:00:00:07:01"
+		return w
+	}
+	p := a.start(named("vlan", "e1"))
+	if link := p.Run(t, "ip", "link", "show", "eth0"); !strings.Contains(link, "02:00:00:00:07:01") {
+		t.Errorf("the pod has %s", link)
+	}
+	a.switchHasSeenOnly(p, nil)
+	a.refuses(named("ipvlan", "e2"), "an ipvlan interface has the MAC address of its node", "use macvlan")
 }
 
 func TestGatewayDetectionFindsAVLANThatTheSwitchLacks(t *testing.T) {

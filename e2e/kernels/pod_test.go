@@ -76,6 +76,8 @@ func (l *lab) pools(first, last int) string {
 // workload is a StatefulSet with one pod, whose eth0 is in a network.
 type workload struct {
 	name, config, pools string
+	// mac is the MAC address that the pod names, if any.
+	mac string
 	// skipsDAD makes the pod start without the second in which the kernel looks for duplicates of its IPv6 address.
 	skipsDAD bool
 }
@@ -122,6 +124,9 @@ func (n *node) try(w workload) (*pod, error) {
 	p.attachment = &libcni.RuntimeConf{ContainerID: fmt.Sprintf("%05d%059d", cluster.names.Add(1), 0), NetNS: p.Path, IfName: "eth0", Args: [][2]string{
 		{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", set.Namespace}, {"K8S_POD_NAME", object.GetName()}, {"K8S_POD_UID", string(object.GetUID())},
 	}}
+	if w.mac != "" {
+		p.attachment.Args = append(p.attachment.Args, [2]string{"MAC", w.mac})
+	}
 	if w.skipsDAD {
 		p.Set(t, "0", "ipv6/conf/default/accept_dad")
 	}
