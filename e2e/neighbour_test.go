@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cni/announce.go cni/coordinator/announce.go cni/detect/
+//scenario:covers cni/ipam.go cni/coordinator/announce.go cni/detect/
 
 package e2e
 

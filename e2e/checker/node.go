@@ -64,7 +64,8 @@ type link struct {
 		Local netip.Addr `json:"local"`
 		Bits  int        `json:"prefixlen"`
 
-		Scope string `json:"scope"`
+		Scope   string `json:"scope"`
+		Dynamic bool   `json:"dynamic"`
 	} `json:"addr_info"`
 }
 
@@ -104,12 +105,12 @@ func hear(n *audit.Host, text string) error {
 	}
 }
 
-// global returns the addresses without loopback and link-local ones.
+// global returns the addresses without loopback and link-local ones, and without those that the kernel has formed.
 func global(links []link) []audit.InterfaceAddress {
 	var all []audit.InterfaceAddress
 	for _, l := range links {
 		for _, a := range l.Addrs {
-			if a.Scope == "global" && !a.Local.IsLinkLocalUnicast() {
+			if a.Scope == "global" && !a.Dynamic && !a.Local.IsLinkLocalUnicast() {
 				all = append(all, audit.InterfaceAddress{Interface: l.Name, Prefix: netip.PrefixFrom(a.Local, a.Bits)})
 			}
 		}
