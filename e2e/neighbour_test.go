@@ -104,7 +104,11 @@ func TestNeighboursReachAMovedPodWhenItIsReady(t *testing.T) {
 		for _, addr := range p.addresses {
 			waited := max(0, replies[addr].Sub(ready(p)))
 			fmt.Fprintf(table, "\t%.2f", waited.Seconds())
-			if slices.Contains(p.network.followedAtOnce, p.name) && waited > 500*time.Millisecond {
+			limit := 500 * time.Millisecond
+			if !p.network.hasGateway && addr == p.addresses[1] {
+				limit += 2 * time.Second // No plugin waits for the kernel's duplicate address detection, or ends it.
+			}
+			if slices.Contains(p.network.followedAtOnce, p.name) && waited > limit {
 				t.Errorf("network %q: %s reached %s only %s after the pod was Ready", p.network.title, p.title, addr, waited)
 			}
 		}

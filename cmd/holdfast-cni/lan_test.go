@@ -211,8 +211,7 @@ func TestInterfaceThatWasUpLosesWhatItHasFormed(t *testing.T) {
 	}
 }
 
-// The plugin sbr empties the main table, and the router answers only once. A long probe outlasts the time after which an
-// interface that is up asks for routers.
+// The plugin sbr empties the main table, and the router answers only once. So the pod has to ask after the plugins.
 func TestNetworkOfThePluginStaticGetsItsRoutesAsBefore(t *testing.T) {
 	t.Parallel()
 	const conf = `{"cniVersion":"0.3.1","name":"iot","plugins":[

@@ -74,15 +74,15 @@ func networkWithIPAM(plugin, topKeys, ipamKeys string) string {
 
 // add runs the plugin's ADD with further keys at the top and in "ipam", and returns the CNI result as JSON.
 func (n *pluginNode) add(pod *corev1.Pod, ifname, topKeys, ipamKeys string) (string, error) {
-	answer, err := cni.Allocate(n.Context(), &skel.CmdArgs{
+	var text []byte
+	err := cni.Allocate(n.Context(), &skel.CmdArgs{
 		ContainerID: pod.Name, IfName: ifname,
 		Args:      fmt.Sprintf("K8S_POD_NAMESPACE=default;K8S_POD_NAME=%s;K8S_POD_UID=%s", pod.Name, pod.UID),
 		StdinData: []byte(networkWithIPAM("spiderpool", topKeys, fmt.Sprintf(`,"ipam_unix_socket_path":%q%s`, n.socket, ipamKeys))),
+	}, func(answer *cni.AddResult) (err error) {
+		text, err = json.Marshal(answer.Result())
+		return err
 	})
-	if err != nil {
-		return "", err
-	}
-	text, err := json.Marshal(answer.Result())
 	return string(text), err
 }
 

@@ -15,7 +15,7 @@ const Removed = "(removed)"
 const safeKeys = `cniVersion cniVersions name type plugins disableCheck disableGC capabilities
 	ipam routes dst gw gateway subnet ranges range rangeStart rangeEnd range_start range_end ipRanges exclude addresses address
 	dns nameservers domain search scope table priority advmss node_slice_size dataDir resolvConf
-	default_ipv4_ippool default_ipv6_ippool ipam_unix_socket_path
+	default_ipv4_ippool default_ipv6_ippool mac_prefix ipam_unix_socket_path
 	master mode mtu bridge vlan vlanID vlanId vlanMode vlanTrunk trunk id minID maxID mac deviceID pkey link_state min_tx_rate max_tx_rate
 	interfaces bond mainPlugin hijackCIDR overlayPodCIDR serviceCIDR policyRoutes hostRuleTable podDefaultRouteNic podDefaultRouteNIC
 	podDefaultCniNic podMACPrefix podRPFilter txQueueLen vethLinkAddress vethMTU
