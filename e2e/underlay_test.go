@@ -9,8 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -100,9 +102,13 @@ func (s *scenario) switchTable() map[string]int {
 func (s *scenario) checkUnderlay() {
 	s.Helper()
 	table, nodeOf := s.switchTable(), map[string]string{}
+	pods, err := s.cluster.Pods(s.ctx, s.namespace, "")
+	s.must(err)
 	for _, node := range s.nodes() {
 		nic, links := s.linksOnUnderlay(node.Name)
 		for _, l := range links {
+			// Another build may have started the pods of other namespaces, such as the demo's.
+			isOwn := slices.ContainsFunc(pods, func(p corev1.Pod) bool { return strings.Contains(p.Annotations[nadv1.NetworkStatusAnnot], l.MAC) })
 			if other, twice := nodeOf[l.MAC]; twice {
 				s.Errorf("pods on %s and %s share the MAC address %s", other, node.Name, l.MAC)
 			}
@@ -115,7 +121,7 @@ func (s *scenario) checkUnderlay() {
 				switch b := a.Local.As16(); {
 				case slices.Contains(s.foreign, a.Local):
 					s.Errorf("a pod on %s has %s of the foreign host", node.Name, a.Local)
-				case s.hasOlderPods:
+				case s.hasOlderPods || !isOwn:
 				case a.Dynamic && l.Name == "eth0":
 					s.Errorf("a pod on %s has formed %s on eth0", node.Name, a.Local)
 				case a.Local.Is6() && a.Local.IsLinkLocalUnicast() && !slices.Equal(b[13:], mac[3:]):
