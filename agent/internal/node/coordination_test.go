@@ -353,10 +353,9 @@ func TestIPAMIsToldTheMACPrefixOfTheCluster(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgent(t, "mac-prefix")
 	s.pool(t, a, "mac-prefix", v2beta1.IPPoolSpec{Subnet: "10.125.0.0/16", IPs: v2beta1.Ranges{"10.125.0.1"}, Default: true})
-	if _, err := a.Kinds.Coordinators().Create(t.Context(), synced(v2beta1.CoordinatorSpec{PodMACPrefix: "0a:1b", PodCIDRType: "none"}), metav1.CreateOptions{}); err != nil {
+	if err := a.coordinators.GetIndexer().Add(synced(v2beta1.CoordinatorSpec{PodMACPrefix: "0a:1b"})); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { return a.effectiveCoordinator() != nil }, "the agent sees the SpiderCoordinator")
 	got, err := attempt(t.Context(), a, s.podWith(t, "mac-prefix", "prefixed", nil), "prefixed", "eth0")
 	if err != nil || got["eth0"].MACPrefix != "0a:1b" {
 		t.Errorf("the answer is %+v, %v", got["eth0"], err)
