@@ -3,8 +3,9 @@ package cniconf
 import (
 	"encoding/json"
 	"maps"
-
-	"github.com/containernetworking/cni/libcni"
+	"os"
+	"path/filepath"
+	"slices"
 )
 
 const (
@@ -25,7 +26,10 @@ func (m *Multus) NetworkDirs() []string {
 		return []string{m.DefaultDir, m.dir}
 	}
 	// Multus' own programs take a single directory.
-	if files, _ := libcni.ConfFiles(m.DefaultDir, []string{".conf", ".conflist", ".json"}); len(files) > 0 {
+	isNetwork := func(f os.DirEntry) bool {
+		return slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(f.Name()))
+	}
+	if files, _ := os.ReadDir(m.DefaultDir); slices.ContainsFunc(files, isNetwork) {
 		return []string{m.DefaultDir}
 	}
 	return []string{m.dir}

@@ -14,7 +14,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/health"
-	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
@@ -60,7 +59,7 @@ func (r *Reader) askWhyNotReady(ctx context.Context, agents []*corev1.Pod) map[s
 	var mu sync.Mutex
 	reasons := map[string]string{}
 	r.forEachAgent(ctx, agents[:min(len(agents), maxAgentsAskedForReason)], func(ctx context.Context, agent *corev1.Pod) {
-		var status cni.Status
+		var status struct{ Reason string } // of cni.Status, whose package builds only on Linux
 		if r.askAgent(ctx, agent, AgentContainer, "status", &status, withSocket(agent, "journal", "--status")...) == nil {
 			mu.Lock()
 			defer mu.Unlock()
