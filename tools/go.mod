@@ -1,6 +1,6 @@
 module github.com/holdfast-ipam/holdfast/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	gotest.tools/gotestsum
@@ -10,10 +10,9 @@ tool (
 require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0
 	github.com/google/go-containerregistry v0.22.1
-	go.yaml.in/yaml/v3 v3.0.5
+	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/mod v0.44.0
-	golang.org/x/tools v0.54.0
-	golang.org/x/vuln v1.10.0
+	golang.org/x/vuln v1.11.0
 )
 
 require (
@@ -37,6 +36,7 @@ require (
 	golang.org/x/telemetry v0.0.0-20261209163622-71384a4e5764 // indirect
 	golang.org/x/term v0.49.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
+	golang.org/x/tools v0.54.0 // indirect
 	gotest.tools/gotestsum v1.13.0 // indirect
 	honnef.co/go/tools v0.8.2 // indirect
 )

@@ -16,7 +16,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache: false
       - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
@@ -29,7 +29,7 @@ jobs:
       - run: sudo .github/prepare-runner "$RUNNER_ENVIRONMENT"
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache-dependency-path: '**/go.sum'
       - run: .github/as-root 100m BASE="$BASE" .ci/run

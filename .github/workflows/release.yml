@@ -23,7 +23,7 @@ jobs:
       - run: sudo .github/prepare-runner "$RUNNER_ENVIRONMENT" --disk-only
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache: false # A release is built from the sources alone.
       # `make release` takes cosign from conda-forge.
@@ -55,7 +55,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache: false
       - run: go -C tools run ./release -check-public -version "$TAG" -registry "ghcr.io/${OWNER,,}"

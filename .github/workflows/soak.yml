@@ -14,7 +14,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache: false
       - id: list
@@ -36,7 +36,7 @@ jobs:
       - run: sudo .github/prepare-runner "$RUNNER_ENVIRONMENT"
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache-dependency-path: '**/go.sum'
       # Tests take cosign, and older versions of Kubernetes and Helm, from conda-forge.

@@ -14,7 +14,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true # A release is built with this Go too.
           cache: false
       - run: make vulnerabilities

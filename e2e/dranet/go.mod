@@ -2,7 +2,7 @@
 
 module github.com/holdfast-ipam/holdfast/e2e/dranet
 
-go 1.26.0
+go 1.27.0
 
 tool sigs.k8s.io/dranet/cmd/dranet
 

@@ -2,7 +2,7 @@
 
 module github.com/holdfast-ipam/holdfast/e2e/kubevirt
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	kubevirt.io/kubevirt/cmd/virt-api

@@ -80,13 +80,19 @@ func read(root string) (map[string]requirements, error) {
 		}
 		requires := requirements{}
 		for _, r := range file.Require {
-			requires[r.Mod.Path] = r.Mod.Version
+			if !followsKubernetes(r.Mod.Path) {
+				requires[r.Mod.Path] = r.Mod.Version
+			}
 		}
 		name, err := filepath.Rel(root, path)
 		modules[name] = requires
 		return err
 	})
 }
+
+// followsKubernetes reports whether a library belongs to one release of Kubernetes. The test cluster's
+// programs need those of their own release, which may be older than the ones that Holdfast is built with.
+func followsKubernetes(path string) bool { return strings.HasPrefix(path, "k8s.io/") }
 
 // drift returns the highest version of each library that has several.
 func drift(modules map[string]requirements) requirements {

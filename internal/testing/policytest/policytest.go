@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"slices"
 
-	celgo "github.com/google/cel-go/cel"
-	"github.com/google/cel-go/common/types"
+	celgo "cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/types"
 	admissionv1 "k8s.io/api/admission/v1"
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	v1 "k8s.io/apimachinery/pkg/apis/meta/v1"

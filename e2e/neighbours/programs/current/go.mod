@@ -2,7 +2,7 @@
 
 module github.com/holdfast-ipam/holdfast/e2e/neighbours/programs/current
 
-go 1.26.8
+go 1.27.0
 
 require github.com/cri-o/ocicni v0.5.1
 

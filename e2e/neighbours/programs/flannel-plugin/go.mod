@@ -2,7 +2,7 @@
 
 module github.com/holdfast-ipam/holdfast/e2e/neighbours/programs/flannel-plugin
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/containernetworking/plugins/plugins/meta/flannel
 

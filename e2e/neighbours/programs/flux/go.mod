@@ -3,7 +3,7 @@
 
 module github.com/holdfast-ipam/holdfast/e2e/neighbours/programs/flux
 
-go 1.26.8
+go 1.27.0
 
 tool github.com/fluxcd/helm-controller
 
