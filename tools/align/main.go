@@ -92,7 +92,9 @@ func read(root string) (map[string]requirements, error) {
 
 // followsKubernetes reports whether a library belongs to one release of Kubernetes. The test cluster's
 // programs need those of their own release, which may be older than the ones that Holdfast is built with.
-func followsKubernetes(path string) bool { return strings.HasPrefix(path, "k8s.io/") }
+func followsKubernetes(path string) bool {
+	return strings.HasPrefix(path, "k8s.io/") || strings.HasPrefix(path, "sigs.k8s.io/")
+}
 
 // drift returns the highest version of each library that has several.
 func drift(modules map[string]requirements) requirements {
