@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test ci soak soak-status soak-parts programs compile verify unit packages shuffle race e2e fuzz mutants judge crash kind-up kind-down generate build image load clean
+.PHONY: help demo demo-down test ci soak soak-status soak-parts programs compile verify unit packages shuffle race e2e fuzz judge crash kind-up kind-down generate build image load clean
 
 # The version that programs print: the last tag and what came after it.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
@@ -189,11 +189,8 @@ conformance: demo ## Kubernetes' conformance tests of the network, with all pods
 fuzz: ## every fuzz target for TIME each (20s)
 	@tools/fuzz $(TIME)
 
-mutants: test-programs ## plant each bug of mutants/ in the protocol, and see that its test fails (ONLY=fence: those whose names begin so)
-	@nice go run ./mutants -json $(RESULTS)/mutants.json $(ONLY)
-
 judge: ## plant each bug of mutants/seeds, and see that the simulation's judge catches it within SEEDS=200 (ONLY=keep: those whose names begin so)
-	@go run ./mutants -judge -json $(RESULTS)/judge.json $(if $(SEEDS),-seeds $(SEEDS)) $(ONLY)
+	@go run ./mutants -json $(RESULTS)/judge.json $(if $(SEEDS),-seeds $(SEEDS)) $(ONLY)
 
 LAST_RELEASE := $(BUILD)/_releases/$(lastword $(file <internal/testing/compat/releases.txt))
 $(LAST_RELEASE)/holdfast-cni:

@@ -21,7 +21,6 @@ import (
 // options are the command's flags and arguments.
 type options struct {
 	results string
-	judge   bool
 	seeds   int
 	only    []string
 }
@@ -29,8 +28,7 @@ type options struct {
 func main() {
 	var o options
 	flag.StringVar(&o.results, "json", "", "write the verdicts to this `file` as go test -json writes outcomes")
-	flag.BoolVar(&o.judge, "judge", false, "plant the bugs in mutants/seeds, and play the simulation's seeds against each")
-	flag.IntVar(&o.seeds, "seeds", 200, "with -judge, play at most this `number` of seeds against a bug")
+	flag.IntVar(&o.seeds, "seeds", 200, "play at most this `number` of seeds against a bug")
 	flag.Parse()
 	o.only = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -48,15 +46,11 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	name, prepare := "mutants", prepareTests
-	if o.judge {
-		name, prepare = "judge", prepareSeeds
-	}
-	results, err := testevent.Create(o.results, name)
+	results, err := testevent.Create(o.results, "judge")
 	if err != nil {
 		return fmt.Errorf("make the file that -json names: %w", err)
 	}
-	mutants, try, err := prepare(ctx, tree, o)
+	mutants, try, err := prepareSeeds(ctx, tree, o)
 	if err == nil {
 		err = tryAll(ctx, os.Stdout, results, mutants, try)
 	}

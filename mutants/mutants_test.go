@@ -14,8 +14,6 @@ const example = `Bug: it says hello
 Seen: everywhere, and
  elsewhere
 Breaks: silence
-Tests: ./quiet TestOne|TestTwo SEEDS=7
-Tests: ./loud TestThree
 
 --- a/hello.txt
 +++ b/hello.txt
@@ -42,29 +40,10 @@ func tree(t *testing.T, file string) (dir string, m mutant) {
 	return dir, mutants[0]
 }
 
-func TestLabelNamesTestsAndDiffNamesFiles(t *testing.T) {
+func TestDiffNamesFiles(t *testing.T) {
 	_, m := tree(t, "silence\n")
-	want := []suite{
-		{pkg: "./quiet", tests: []string{"TestOne", "TestTwo"}, env: []string{"SEEDS=7"}},
-		{pkg: "./loud", tests: []string{"TestThree"}, env: []string{}},
-	}
-	if diff := cmp.Diff(want, m.tests, cmp.AllowUnexported(suite{})); diff != "" {
-		t.Errorf("tests (-want +got):\n%s", diff)
-	}
 	if diff := cmp.Diff([]edit{{"hello.txt", "silence\n", "hello\n"}}, m.edits, cmp.AllowUnexported(edit{})); diff != "" {
 		t.Errorf("edits (-want +got):\n%s", diff)
-	}
-}
-
-func TestEveryBugCanBePlantedInThisTreeAndNamesATest(t *testing.T) {
-	mutants, err := readMutants(".")
-	if err != nil || len(mutants) == 0 {
-		t.Fatalf("%d bugs: %v", len(mutants), err)
-	}
-	for _, m := range mutants {
-		if err := m.apply("..", map[string]string{}); err != nil || len(m.tests) == 0 {
-			t.Errorf("%s has %d lines of tests: %v", m.name, len(m.tests), err)
-		}
 	}
 }
 
@@ -91,55 +70,10 @@ func TestPlantingLeavesTheTreeAlone(t *testing.T) {
 	}
 }
 
-func TestPatchThatDoesNotApplyIsNamedAndNotCaught(t *testing.T) {
+func TestPatchThatDoesNotApplyIsNamed(t *testing.T) {
 	dir, m := tree(t, "noise\n")
-	if v := tryTests(t.Context(), dir, &m); v.caught || !strings.Contains(v.text, "hello.patch does not apply any more") {
-		t.Errorf("got %+v", v)
-	}
-}
-
-func TestSubtestsAreSelectedWithTheirTest(t *testing.T) {
-	for line, want := range map[string]string{
-		"./p TestA|TestB":       "^(TestA|TestB)$",
-		"./p TestA/x|TestA/y":   "^TestA$/^(x|y)$",
-		"./p TestA/x|TestB/y":   "not subtests of one test",
-		"./p TestA|TestA/x K=V": "not subtests of one test",
-	} {
-		s, err := readSuite(line)
-		switch {
-		case err != nil && !strings.Contains(err.Error(), want):
-			t.Errorf("%s: %v, want %s", line, err, want)
-		case err == nil && s.pattern() != want:
-			t.Errorf("%s selects %s, want %s", line, s.pattern(), want)
-		}
-	}
-}
-
-func TestEventsTellWhatBecameOfSubtests(t *testing.T) {
-	got, _ := readEvents([]byte(`{"Action":"pass","Test":"TestA/x"}
-{"Action":"fail","Test":"TestA/y/deep"}
-{"Action":"fail","Test":"TestA/y"}
-{"Action":"fail","Test":"TestA"}
-`), "TestA")
-	want := outcome{failed: []string{"TestA/y"}, passed: []string{"TestA/x"}}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(outcome{})); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
-	}
-}
-
-func TestOnlyATestThatFailsCatchesABug(t *testing.T) {
-	for _, c := range []struct {
-		claim string
-		outcome
-		want bool
-	}{
-		{"the test fails", outcome{failed: []string{"TestA"}}, true},
-		{"one fails and one passes", outcome{failed: []string{"TestA"}, passed: []string{"TestB"}}, false},
-		{"no test came to its end", outcome{}, false},
-	} {
-		if got := c.verdict(); got.caught != c.want {
-			t.Errorf("%s: %+v", c.claim, got)
-		}
+	if err := m.apply(dir, map[string]string{}); err == nil || !strings.Contains(err.Error(), "hello.patch does not apply any more") {
+		t.Errorf("got %v", err)
 	}
 }
 
@@ -176,20 +110,5 @@ func TestTextThatIsNoDiffIsRefused(t *testing.T) {
 		if edits, err := readEdits(diff); err == nil {
 			t.Errorf("%q has the edits %v", diff, edits)
 		}
-	}
-}
-
-func TestEventsTellWhatBecameOfTests(t *testing.T) {
-	got, said := readEvents([]byte(`{"Action":"run","Test":"TestA"}
-{"Action":"output","Test":"TestA","Output":"why\n"}
-{"Action":"fail","Test":"TestA/part"}
-{"Action":"fail","Test":"TestA"}
-{"Action":"pass","Test":"TestB"}
-{"Action":"skip","Test":"TestC"}
-{"Action":"fail"}
-`), "")
-	want := outcome{failed: []string{"TestA"}, passed: []string{"TestB"}, skipped: []string{"TestC"}}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(outcome{})); diff != "" || said != "why\n" {
-		t.Errorf("said %q, (-want +got):\n%s", said, diff)
 	}
 }

@@ -13,33 +13,7 @@ import (
 type mutant struct {
 	name  string // The name is the file name without .patch.
 	path  string
-	tests []suite
 	edits []edit
-}
-
-// suite is a set of tests of one package, with their environment.
-type suite struct {
-	pkg string
-	// parent is the test whose subtests the suite runs, or empty.
-	parent string
-	tests  []string // The tests are listed by their full names.
-	env    []string
-}
-
-// readSuite reads "./package TestName|TestOther KEY=VALUE".
-func readSuite(line string) (suite, error) {
-	words := strings.Fields(line)
-	if len(words) < 2 {
-		return suite{}, fmt.Errorf("want \"Tests: ./package TestName\", not %q", line)
-	}
-	s := suite{pkg: words[0], tests: strings.Split(words[1], "|"), env: words[2:]}
-	s.parent = above(s.tests[0])
-	for _, test := range s.tests {
-		if above(test) != s.parent {
-			return suite{}, fmt.Errorf("%q and %q are not subtests of one test: give each a line \"Tests:\"", s.tests[0], test)
-		}
-	}
-	return s, nil
 }
 
 // readMutants returns the patches in dir.
@@ -96,38 +70,14 @@ func readMutant(name, path string) (mutant, error) {
 		return mutant{}, err
 	}
 	label, diff, _ := strings.Cut(string(text), "\n--- a/")
-	fields := readLabel(label)
 	for _, key := range []string{"Bug", "Breaks"} {
-		if len(fields[key]) == 0 {
+		if !strings.Contains("\n"+label, "\n"+key+": ") {
 			return mutant{}, fmt.Errorf("its label has no %q (see doc.go)", key)
 		}
 	}
 	m := mutant{name: name, path: path}
-	for _, line := range fields["Tests"] {
-		s, err := readSuite(line)
-		if err != nil {
-			return mutant{}, err
-		}
-		m.tests = append(m.tests, s)
-	}
 	m.edits, err = readEdits("--- a/" + diff)
 	return m, err
-}
-
-// readLabel returns the fields of a label by their names.
-func readLabel(label string) map[string][]string {
-	fields := map[string][]string{}
-	key := ""
-	for line := range strings.Lines(label) {
-		line = strings.TrimRight(line, "\n")
-		if before, after, ok := strings.Cut(line, ": "); ok && !strings.HasPrefix(line, " ") {
-			key = before
-			fields[key] = append(fields[key], after)
-		} else if n := len(fields[key]); n > 0 && strings.HasPrefix(line, " ") {
-			fields[key][n-1] += " " + strings.TrimSpace(line)
-		}
-	}
-	return fields
 }
 
 // writeOverlay replaces dir by one with the texts, and with an overlay file that substitutes them for the files of

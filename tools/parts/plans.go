@@ -99,7 +99,6 @@ func soakParts(seed uint32) []part {
 		makes("crash", "crash", "MINUTES=4", from),
 		makes("kernels", "kernels"),
 		makes("kernels-plugins", "kernels-plugins"),
-		makes("mutants", "mutants"),
 		makes("judge", "judge"),
 		makes("demo", "demo-test").onCluster(),
 	}
