@@ -91,7 +91,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		"internal/kube/daemon/config.go", "internal/feature/renumber/request.go", "internal/kube/cluster/ipamclaim.go",
 		"internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go",
 		"internal/controller/poolstatus/deletion.go", "internal/feature/subnets/membership.go",
-		"internal/kube/ownership/crd.go", "internal/kube/ownership/ownership.go", "internal/kube/ownership/ownership.go",
+		"internal/kube/ownership/crd.go",
 		// Only the commands of administrators describe CNI configurations, each of a file or an object of a limited size.
 		"internal/diagnose/nodeinfo/cnifile.go",
 		// These are requests whose bodies are limited.

@@ -4,20 +4,17 @@
 package ownership
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/structured-merge-diff/v7/fieldpath"
 )
-
-// fieldSet is a manager's fields in the format FieldsV1: a tree whose keys are "f:" and a field's name.
-type fieldSet map[string]fieldSet
 
 // Manager is an entry of an object's metadata.managedFields.
 type Manager struct {
 	entry  metav1.ManagedFieldsEntry
-	fields fieldSet
+	fields *fieldpath.Set
 }
 
 // Managers are all field managers of an object.
@@ -27,13 +24,9 @@ type Managers []*Manager
 func Decode(entries []metav1.ManagedFieldsEntry) (Managers, error) {
 	var managers Managers
 	for _, entry := range entries {
-		m := &Manager{entry: entry, fields: fieldSet{}}
+		m := &Manager{entry: entry, fields: fieldpath.NewSet()}
 		if entry.FieldsV1 != nil {
-			text, err := json.Marshal(entry.FieldsV1)
-			if err == nil {
-				err = json.Unmarshal(text, &m.fields)
-			}
-			if err != nil {
+			if err := m.fields.FromJSON(entry.FieldsV1.GetRawReader()); err != nil {
 				return nil, fmt.Errorf("read the fields of manager %s: %w", entry.Manager, err)
 			}
 		}
@@ -46,15 +39,12 @@ func Decode(entries []metav1.ManagedFieldsEntry) (Managers, error) {
 func (all Managers) Encode() ([]metav1.ManagedFieldsEntry, error) {
 	var entries []metav1.ManagedFieldsEntry
 	for _, m := range all {
-		entry := m.entry
-		entry.FieldsV1 = &metav1.FieldsV1{}
-		text, err := json.Marshal(m.fields)
-		if err == nil {
-			err = json.Unmarshal(text, entry.FieldsV1)
-		}
+		text, err := m.fields.ToJSON()
 		if err != nil {
-			return nil, fmt.Errorf("write the fields of manager %s: %w", entry.Manager, err)
+			return nil, fmt.Errorf("write the fields of manager %s: %w", m.entry.Manager, err)
 		}
+		entry := m.entry
+		entry.FieldsV1 = metav1.NewFieldsV1(string(text))
 		entries = append(entries, entry)
 	}
 	return entries, nil
@@ -67,46 +57,29 @@ func (all Managers) Select(matches func(name string) bool) Managers {
 
 // Own reports whether any of the managers owns the field with this path, or a part of that field.
 func (all Managers) Own(path ...string) bool {
-	return slices.ContainsFunc(all, func(m *Manager) bool {
-		fields := m.fields
-		for _, name := range path {
-			fields = fields["f:"+name]
-		}
-		return fields != nil
-	})
+	field := setOf(path)
+	return slices.ContainsFunc(all, func(m *Manager) bool { return !m.fields.RecursiveDifference(field).Equals(m.fields) })
 }
 
 // Disown takes the field with this path, and all its parts, from each of the managers.
 func (all Managers) Disown(path ...string) {
 	for _, m := range all {
-		m.fields.remove(path)
-	}
-}
-
-func (s fieldSet) remove(path []string) {
-	key := "f:" + path[0]
-	if len(path) == 1 {
-		delete(s, key)
-		return
-	}
-	// An empty parent would mean that the manager owns the parent itself.
-	if children := s[key]; len(children) > 0 {
-		children.remove(path[1:])
-		if len(children) == 0 {
-			delete(s, key)
-		}
+		m.fields = m.fields.RecursiveDifference(setOf(path))
 	}
 }
 
 // Assign makes each of the managers an owner of the field with this path.
 func (all Managers) Assign(path ...string) {
 	for _, m := range all {
-		fields := m.fields
-		for _, name := range path {
-			if fields["f:"+name] == nil {
-				fields["f:"+name] = fieldSet{}
-			}
-			fields = fields["f:"+name]
-		}
+		m.fields = m.fields.Union(setOf(path))
 	}
+}
+
+// setOf returns the set that has only the field with this path.
+func setOf(names []string) *fieldpath.Set {
+	var path fieldpath.Path
+	for _, name := range names {
+		path = append(path, fieldpath.FieldNameElement(name))
+	}
+	return fieldpath.NewSet(path)
 }
