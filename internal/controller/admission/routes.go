@@ -5,21 +5,19 @@ import (
 	"slices"
 
 	admissionv1 "k8s.io/api/admission/v1"
-	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // mutations lists what is done to the requests at [PathMutate].
 func (h *Handler) mutations() routes {
-	subnetErrors := func(s *v2beta1.SpiderSubnet) field.ErrorList { return poolErrorsBeforeSchemaCheck(subnetAsPool(s)) }
 	return routes{
 		{isPodCreation, h.injectNetworks},
-		{writeOf("spiderippools"), defaulting(decoding(PoolDefaultsPatch, poolErrorsBeforeSchemaCheck), h.computeMembershipPatch, h.computeExportPatch)},
-		{writeOf("spidersubnets"), defaulting(decoding(SubnetDefaultsPatch, subnetErrors))},
-		{writeOf("spiderreservedips"), defaulting(decoding(ReservedIPDefaultsPatch, nil))},
-		{writeOf("spidermultusconfigs"), defaulting(decoding(h.networkDefaultsPatch, nil))},
-		{isSpiderpoolCreateOrUpdate, defaulting(func([]byte) ([]Operation, field.ErrorList) { return nil, nil })},
+		{writeOf("spiderippools"), defaulting(decoding(PoolDefaultsPatch), h.computeMembershipPatch, h.computeExportPatch)},
+		{writeOf("spidersubnets"), defaulting(decoding(SubnetDefaultsPatch))},
+		{writeOf("spiderreservedips"), defaulting(decoding(ReservedIPDefaultsPatch))},
+		{writeOf("spidermultusconfigs"), defaulting(decoding(h.networkDefaultsPatch))},
+		{isSpiderpoolCreateOrUpdate, defaulting(func([]byte) []Operation { return nil })},
 	}
 }
 
@@ -91,29 +89,21 @@ func isSpiderpoolCreateOrUpdate(q *admissionv1.AdmissionRequest) bool {
 	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
 }
 
-// defaultsFunc returns the defaults that an object in JSON lacks, or the errors that prevent defaulting.
-type defaultsFunc func(object []byte) ([]Operation, field.ErrorList)
+// defaultsFunc returns the defaults that an object in JSON lacks.
+type defaultsFunc func(object []byte) []Operation
 
-// patchFunc returns further changes of an object that has no such errors.
+// patchFunc returns further changes of an object.
 type patchFunc func(ctx context.Context, q *admissionv1.AdmissionRequest, object []byte) ([]Operation, error)
 
-// defaulting respells an object's addresses, and adds its missing defaults. It rejects an object that cannot be decoded, before the API server
-// validates the schema. As an exception, an update passes if the stored object already fails to decode in the same way.
+// defaulting respells an object's addresses, and adds its missing defaults.
 func defaulting(defaults defaultsFunc, further ...patchFunc) decideFunc {
 	return func(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 		object, restoring := restoreEdits(q.Object.Raw)
 		respelled := respellRequest(q, object)
-		operations, errs := defaults(respelled.Object)
-		if len(errs) > 0 && q.Operation == admissionv1.Update {
-			_, before := defaults(q.OldObject.Raw)
-			errs = withoutErrorsOf(before, errs)
+		if len(respelled.Errs) > 0 {
+			return rejectionResponse(q, respelled.Errs), nil
 		}
-		if len(errs) == 0 {
-			errs = respelled.Errs
-		}
-		if len(errs) > 0 {
-			return rejectionResponse(q, errs), nil
-		}
+		operations := defaults(respelled.Object)
 		for _, patch := range further {
 			more, err := patch(ctx, q, respelled.Object)
 			if err != nil {
@@ -125,25 +115,14 @@ func defaulting(defaults defaultsFunc, further ...patchFunc) decideFunc {
 	}
 }
 
-func withoutErrorsOf(stored, errs field.ErrorList) field.ErrorList {
-	return slices.DeleteFunc(errs, func(err *field.Error) bool {
-		return slices.ContainsFunc(stored, func(old *field.Error) bool { return old.Error() == err.Error() })
-	})
-}
-
-// decoding returns the defaults of an object that can be decoded, and in which check finds no error. check may be nil.
-func decoding[T any](defaults func(*T) []Operation, check func(*T) field.ErrorList) defaultsFunc {
-	return func(raw []byte) ([]Operation, field.ErrorList) {
+// decoding gives no defaults to an object that cannot be decoded. The API server's schema refuses it, and names the field.
+func decoding[T any](defaults func(*T) []Operation) defaultsFunc {
+	return func(raw []byte) []Operation {
 		object, err := decode[T](raw)
 		if err != nil {
-			return nil, jsonTypeMismatchErrors[T](raw)
+			return nil
 		}
-		if check != nil {
-			if errs := check(object); len(errs) > 0 {
-				return nil, errs
-			}
-		}
-		return defaults(object), nil
+		return defaults(object)
 	}
 }
 

@@ -181,3 +181,9 @@ func rangesOfItem(typed string, notForPods []netip.Addr) (ranges []string, err e
 	}
 	return ranges, nil
 }
+
+func withoutErrorsOf(stored, errs field.ErrorList) field.ErrorList {
+	return slices.DeleteFunc(errs, func(err *field.Error) bool {
+		return slices.ContainsFunc(stored, func(old *field.Error) bool { return old.Error() == err.Error() })
+	})
+}

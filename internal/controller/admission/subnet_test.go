@@ -101,7 +101,7 @@ func (s *server) subnetRefused(t *testing.T, _ *server) {
 	}
 	s.taken(t, "SpiderSubnet", "lan", `{subnet: 172.20.0.0/24, ips: [172.20.0.10-172.20.0.19, 172.20.0.90-172.20.0.99]}`)
 	quoted := asJSON(t, `{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderSubnet, metadata: {name: new}, spec: {subnet: 172.20.9.0/24, maxIPsPerNamespace: "5"}}`)
-	wantError(t, s.kinds.Subnets().GetClient().Post().Resource("spidersubnets").Body([]byte(quoted)).Do(t.Context()).Error(), "want a number, without quotes")
+	wantError(t, s.kinds.Subnets().GetClient().Post().Resource("spidersubnets").Body([]byte(quoted)).Do(t.Context()).Error(), "spec.maxIPsPerNamespace in body must be of type integer")
 	wantError(t, admission.ValidateSubnet(s.subnet(t, "lan"), nil, nil, nil, admission.Rules{NoIPv4: true}).ToAggregate(), "IPv4 is switched off")
 }
 
