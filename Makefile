@@ -78,7 +78,7 @@ verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated fil
 # others, so more packages and tests than cores run.
 GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@$${run:-}.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./internal/manager ./agent ./cmd/... ./agent/sim ./agent/internal/node ./internal/install ./internal/feature/takeover ./internal/testing/apitest
+LONGEST = ./internal/manager ./agent/integration ./cmd/... ./agent/sim ./agent ./internal/install ./internal/feature/takeover ./internal/testing/apitest
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
@@ -223,7 +223,7 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, the coordinator's netlink traffic among 10 and 250 pods (needs root), and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
-	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/internal/node
+	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent
 	LONG=yes go test -count 1 -v -run '^(TestCoordinatorStaysWithinItsNetlinkBudgets|TestPluginsStayWithinTheirSystemCalls)$$' ./cmd/holdfast-cni
 	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/feature/dns ./internal/feature/backups ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission

@@ -1,198 +1,119 @@
 package agent
 
 import (
-	"encoding/json"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-// kruiseSets is the setting for OpenKruise's StatefulSets.
-const kruiseSets = `{apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, resource: statefulsets, replicas: .spec.replicas}`
-
-// kruiseKind is their definition, as far as anything here looks at it.
-const kruiseKind = `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata:
-  name: statefulsets.apps.kruise.io
-spec:
-  group: apps.kruise.io
-  scope: Namespaced
-  names: {plural: statefulsets, singular: statefulset, kind: StatefulSet}
-  versions:
-    - name: v1beta1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-`
-
-// keepsNames has pods of other owners than Kubernetes' StatefulSets come, move and go. The API server
-// forbids the agents to read owners that the administrator has not named. Nothing plays Kubernetes'
-// garbage collector here but the test.
-func (r *roles) keepsNames(t *testing.T, one, two *roleAgent) {
+// operated creates a pod of an operator on the agent's node.
+func (l *life) operated(t *testing.T, name string, annotations map[string]string) *corev1.Pod {
 	t.Helper()
-	r.pool(t, "owned", "10.8.0.0/16")
-	apitest.InstallKind(t, r.config, []byte(kruiseKind))
-	const sets = "/apis/apps.kruise.io/v1beta1/namespaces/default/statefulsets"
-	var set metav1.PartialObjectMetadata
-	raw, err := r.kube.Discovery().RESTClient().Post().AbsPath(sets).SetHeader("Content-Type", "application/json").
-		Body([]byte(`{"apiVersion":"apps.kruise.io/v1beta1","kind":"StatefulSet","metadata":{"name":"pets"},"spec":{"replicas":2,"reserveOrdinals":["1-2"]}}`)).
-		DoRaw(t.Context())
-	if err == nil {
-		err = json.Unmarshal(raw, &set)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	ofSet := metav1.OwnerReference{APIVersion: "apps.kruise.io/v1beta1", Kind: "StatefulSet", Name: "pets", UID: set.UID}
-	r.keepsName(t, ofSet, "pets-3", nil, one, two)
-	// It is scaled down while the pod runs.
-	last := r.owned(t, two, ofSet, "pets-3", nil)
-	err = r.kube.Discovery().RESTClient().Patch("application/merge-patch+json").AbsPath(sets, "pets").Body([]byte(`{"spec":{"replicas":1}}`)).Do(t.Context()).Error()
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.ends(t, two, last)
-	r.hasEndpoint(t, "pets-3", "")
-
-	operator, err := r.kube.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "cluster-pg"}}, metav1.CreateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ofOperator := metav1.OwnerReference{APIVersion: "v1", Kind: "ConfigMap", Name: "cluster-pg", UID: operator.UID}
-	keep := map[string]string{identity.KeepAnnotation: "true"}
-	addr := r.keepsName(t, ofOperator, "pg-1", keep, one, two, one)
-	r.endsWithOwner(t, one, ofOperator, "pg-1", keep, addr)
-	r.warnsOfNotKept(t, one)
+	pod, controller := l.podOf(name, false), true
+	pod.Annotations = annotations
+	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "uid", Controller: &controller}}
+	return l.create(t, pod)
 }
 
-// owned starts a pod of an owner on the node of an agent.
-func (r *roles) owned(t *testing.T, on *roleAgent, owner metav1.OwnerReference, name string, annotations map[string]string) cni.Attachment {
-	t.Helper()
-	pod, controller := on.podOf(name, false), true
-	pod.Annotations = map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["owned"]}`}
-	maps.Copy(pod.Annotations, annotations)
-	if owner.Name != "" {
-		owner.Controller = &controller
-		pod.OwnerReferences = []metav1.OwnerReference{owner}
+func TestEndpointThatEndedWithItsOwnerIsNotWrittenAnew(t *testing.T) {
+	s := startServer(t)
+	s.node(t, "ended")
+	l := s.begin(t, "ended", leasetest.NewDisk(nil))
+	pod := l.operated(t, "ended-1", map[string]string{identity.KeepAnnotation: "true"})
+	addr := l.give(t, pod, "10.92.0.1-10.92.0.9")
+	l.stop(t, pod)
+	l.vanish(t, pod.Name)
+	s.deleteEndpoint(t, l.Agent, pod.Name)
+	if l.state(addr) != lease.Retained {
+		t.Fatalf("the journal says %q: nothing tempts the agent", l.state(addr))
 	}
-	pod, err := r.kube.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cni.Attachment{ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: name, UID: string(pod.UID)}}
+	l.writeEndpoint(t, pod.Name)
+	l.hasNoEndpoint(t, pod.Name)
 }
 
-func (r *roles) address(t *testing.T, on *roleAgent, at cni.Attachment) netip.Addr {
-	t.Helper()
-	got, err := on.Add(t.Context(), cni.AddRequest{Attachment: at, Network: "net"})
-	if err != nil {
-		t.Fatal(err)
+func TestMissingEndpointGetsTheOwnerOfTheLatestPodOfItsName(t *testing.T) {
+	s := startServer(t)
+	l := s.begin(t, s.node(t, "succeeded").Name, leasetest.NewDisk(nil))
+	runAndEnd := func(pod *corev1.Pod, ranges string) netip.Addr {
+		addr := l.give(t, pod, ranges, func(r *lease.Request) {
+			r.Match = func(lease.Kept) lease.Match { return lease.NoMatch } // The second pod is in another network.
+		})
+		l.stop(t, pod)
+		l.vanish(t, pod.Name)
+		s.deleteEndpoint(t, l.Agent, pod.Name)
+		return addr
 	}
-	return got.Addresses[0].Prefix.Addr()
+	earlier := runAndEnd(l.operated(t, "succeeded-0", map[string]string{identity.KeepAnnotation: "true"}), "10.92.1.1-10.92.1.9")
+	later := runAndEnd(l.bear(t, "succeeded-0", true), "10.92.2.1-10.92.2.9")
+	if earlier == later || l.state(earlier) != lease.Retained {
+		t.Fatalf("the journal has no entry of the first pod, so this shows nothing: %+v", l.lessee.Entries())
+	}
+	l.writeEndpoint(t, "succeeded-0")
+	if e, err := l.Cluster.Endpoint(t.Context(), "default", "succeeded-0"); err != nil || !e.Has(later) || e.OwnerKind != "StatefulSet" {
+		t.Errorf("the endpoint says %+v, %v, want %s and a StatefulSet", e, err, later)
+	}
 }
 
-// ends ends a pod.
-func (r *roles) ends(t *testing.T, on *roleAgent, at cni.Attachment) {
-	t.Helper()
-	if err := on.Del(t.Context(), cni.DelRequest{Attachment: at}); err != nil {
-		t.Fatal(err)
-	}
-	r.deletePod(t, at.Pod.Name)
-}
-
-// keepsName starts and ends a pod of a name on one node after the other. Each time it has the same
-// address, and the endpoint ends with its owner.
-func (r *roles) keepsName(t *testing.T, owner metav1.OwnerReference, name string, annotations map[string]string, nodes ...*roleAgent) (addr netip.Addr) {
-	t.Helper()
-	for _, on := range nodes {
-		at := r.owned(t, on, owner, name, annotations)
-		got := r.address(t, on, at)
-		if addr.IsValid() && got != addr {
-			t.Errorf("%s has %s, had %s", name, got, addr)
-		}
-		addr = got
-		r.hasEndpoint(t, name, on.options.NodeName)
-		r.hasOwner(t, name, owner)
-		r.ends(t, on, at)
-	}
-	return addr
-}
-
-func (r *roles) hasOwner(t *testing.T, name string, owner metav1.OwnerReference) {
-	t.Helper()
-	apitest.Eventually(t, func() string {
-		e, err := r.kinds.Endpoints("default").Get(t.Context(), name, metav1.GetOptions{})
-		if err != nil {
-			return err.Error()
-		}
-		return cmp.Diff([]metav1.OwnerReference{owner}, e.OwnerReferences)
-	})
-}
-
-// endsWithOwner deletes the endpoint of a pod while the pod runs, which changes nothing, and then as
-// the garbage collector does.
-func (r *roles) endsWithOwner(t *testing.T, on *roleAgent, owner metav1.OwnerReference, name string, annotations map[string]string, addr netip.Addr) {
-	t.Helper()
-	at := r.owned(t, on, owner, name, annotations)
-	if got := r.address(t, on, at); got != addr {
-		t.Errorf("%s has %s, had %s", name, got, addr)
-	}
-	drop := func() {
-		t.Helper()
-		if err := r.kinds.Endpoints("default").Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
+func TestAnnotationHoldsForAPodThatRuns(t *testing.T) {
+	s := startServer(t)
+	s.node(t, "annotated")
+	l := s.begin(t, "annotated", leasetest.NewDisk(nil))
+	pod := l.operated(t, "annotated-1", nil)
+	addr := l.give(t, pod, "10.93.0.1-10.93.0.9")
+	for _, keep := range []string{`"true"`, "null"} {
+		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, identity.KeepAnnotation, keep)
+		if _, err := s.kube.CoreV1().Pods("default").Patch(t.Context(), pod.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	r.hasOwner(t, name, owner)
-	drop()
-	r.hasOwner(t, name, owner)
-	r.ends(t, on, at)
-	drop()
-	apitest.Eventually(t, func() string {
-		// The garbage collector also deletes an endpoint that a slow write of the agent has created again.
-		if err := r.kinds.Endpoints("default").Delete(t.Context(), name, metav1.DeleteOptions{}); err == nil {
-			t.Logf("the endpoint of %s was there again", name)
-		}
-		b, err := r.kinds.IPBlocks().Get(t.Context(), lease.Name(lease.BlockOf(addr)), metav1.GetOptions{})
-		if err != nil {
-			return err.Error()
-		}
-		for _, p := range b.Spec.Pins {
-			if p.Pod == "default/"+name {
-				return fmt.Sprintf("%s is still pinned to %s", p.Address, p.Pod)
+		within(t, func() string {
+			e, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name)
+			if err != nil {
+				return err.Error()
 			}
-		}
-		return ""
-	})
+			if owned := e.EndsWith.Name == "pg"; !e.Sticky || owned != (keep != "null") {
+				return fmt.Sprintf("the annotation is %s, and the endpoint says %+v", keep, e)
+			}
+			return ""
+		})
+		l.keepsPin(t, addr) // the pod runs on
+	}
+	l.stop(t, pod)
+	l.vanish(t, pod.Name)
+	if done, err := l.collector().RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil || len(done.Removed) != 1 {
+		t.Errorf("the pod has ended without the annotation: %+v, %v", done, err)
+	}
 }
 
-// warnsOfNotKept starts a pod that asks in vain to keep its address.
-func (r *roles) warnsOfNotKept(t *testing.T, on *roleAgent) {
-	t.Helper()
-	at := r.owned(t, on, metav1.OwnerReference{}, "alone", map[string]string{identity.KeepAnnotation: "true"})
-	r.address(t, on, at)
-	apitest.Eventually(t, func() string {
-		events, err := r.kube.CoreV1().Events("default").List(t.Context(), metav1.ListOptions{FieldSelector: "reason=AddressNotKept"})
-		if err != nil {
-			return err.Error()
-		}
-		if !slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.Name == "alone" }) {
-			return "no event says that the pod does not keep its address"
+// The collector removes the unused pins of a running pod only if it finds an owner that wants the pod.
+func TestExportedEndpointGetsTheOwnerOfAPodThatRunsWithoutItsAddress(t *testing.T) {
+	s := startServer(t)
+	l := s.begin(t, s.node(t, "exported").Name, leasetest.NewDisk(nil))
+	exported := &v2beta1.SpiderEndpoint{
+		ObjectMeta: metav1.ObjectMeta{Name: "exported-1"},
+		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
+			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.36.0.1/16", IPv4Pool: "p"}},
+		}},
+	}
+	exported.Status.Current.IPs = []v2beta1.EndpointInterface{} // The Go type cannot leave the status out.
+	if _, err := l.Kinds.Endpoints("default").Create(t.Context(), exported, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	pod := l.operated(t, exported.Name, map[string]string{identity.KeepAnnotation: "true"})
+	pod.Status.PodIP = "192.0.2.1"
+	l.status(t, pod, corev1.PodRunning)
+	within(t, func() string {
+		if e, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name); err != nil || len(e.Addresses) > 0 || e.EndsWith.Name != "pg" {
+			return fmt.Sprintf("the endpoint says %+v, %v, want no address and the owner pg", e, err)
 		}
 		return ""
 	})
-	r.ends(t, on, at)
 }

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers lease/ agent/internal/node/
+//scenario:covers lease/ agent/
 
 package e2e
 

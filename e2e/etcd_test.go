@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers lease/ agent/internal/node/ examples/etcd.yaml
+//scenario:covers lease/ agent/ examples/etcd.yaml
 //scenario:takes 90s
 
 package e2e

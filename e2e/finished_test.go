@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers agent/internal/node/ agent/internal/endpoints/
+//scenario:covers agent/ agent/internal/endpoints/
 
 package e2e
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/ipam/selection/ cni/coordinator/ agent/internal/node/
+//scenario:covers internal/ipam/selection/ cni/coordinator/ agent/
 //scenario:takes 2m
 
 package e2e

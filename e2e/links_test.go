@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/ipam/selection/routed.go internal/ipam/selection/routers.go agent/internal/node/gateway.go
+//scenario:covers internal/ipam/selection/routed.go internal/ipam/selection/routers.go agent/gateway.go
 //scenario:takes 1m
 
 package e2e

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/ipam/selection/ agent/internal/node/
+//scenario:covers internal/ipam/selection/ agent/
 
 package e2e
 

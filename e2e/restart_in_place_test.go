@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers lease/ agent/internal/node/ cni/
+//scenario:covers lease/ agent/ cni/
 
 package e2e
 

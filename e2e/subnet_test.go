@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/kube/application/ internal/feature/subnets/subnetplan/ internal/feature/subnets/autopools/ internal/feature/subnets/ agent/internal/node/autopool.go internal/ipam/selection/application.go
+//scenario:covers internal/kube/application/ internal/feature/subnets/subnetplan/ internal/feature/subnets/autopools/ internal/feature/subnets/ agent/autopool.go internal/ipam/selection/application.go
 
 package e2e
 

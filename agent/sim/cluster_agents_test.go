@@ -19,12 +19,11 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/holdfast-ipam/holdfast/agent/internal/features"
-	"github.com/holdfast-ipam/holdfast/agent/internal/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
@@ -78,7 +77,7 @@ type simNode struct {
 
 // simAgent is a running agent.
 type simAgent struct {
-	*node.Stepped
+	*agent.Stepped
 	// netns is the directory of network namespaces that it sees.
 	netns    string
 	process  *simProcess
@@ -205,7 +204,7 @@ func (h *sim) boot(n *simNode) {
 	}
 	a := &simAgent{process: p, writes: &simQueue{}, busy: map[string]bool{}, booted: time.Now()}
 	a.netns = h.seenNetns(n)
-	a.Stepped = node.Step(h.newAgent(n, a, now), h.surround(n, a))
+	a.Stepped = agent.Step(h.newAgent(n, a, now), h.surround(n, a))
 	p.history = a.History
 	go func() { a.restored.Store(a.History.Run(p.ctx) != nil) }()
 	n.agent = a
@@ -231,7 +230,7 @@ func (h *sim) boot(n *simNode) {
 }
 
 // newAgent makes an agent as its program does, with the clock and the clients of the simulation.
-func (h *sim) newAgent(n *simNode, a *simAgent, now func() time.Time) *node.Agent {
+func (h *sim) newAgent(n *simNode, a *simAgent, now func() time.Time) *agent.Agent {
 	d := &daemon.Daemon{
 		Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
 		Log:     h.followAssignments(n, a), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
@@ -248,19 +247,19 @@ func (h *sim) newAgent(n *simNode, a *simAgent, now func() time.Time) *node.Agen
 	d.Kinds = d.Cluster.Kinds()
 	config := h.config
 	config.RoutedNetwork = cmp.Or(h.routedNetwork(), config.RoutedNetwork)
-	return node.New(d, node.Options{Options: d.Options, Journal: filepath.Join(h.dir, n.name), NetnsDir: a.netns}, config, features.All(""))
+	return agent.New(d, agent.Options{Options: d.Options, Journal: filepath.Join(h.dir, n.name), NetnsDir: a.netns}, config)
 }
 
 // surround gives an agent its caches, and its view into the sandboxes.
-func (h *sim) surround(n *simNode, a *simAgent) node.Surroundings {
+func (h *sim) surround(n *simNode, a *simAgent) agent.Surroundings {
 	a.pods = newSimCache("pods", func(p *corev1.Pod) bool { return p.Spec.NodeName == n.name })
 	own := newSimCache("nodes", func(o *corev1.Node) bool { return o.Name == n.name })
 	a.pools = newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
-	a.pods.slim, own.slim, a.pools.slim, a.pools.indexers = agent.SlimPod, agent.SlimNode, node.SlimPool, node.PoolIndexers()
+	a.pods.slim, own.slim, a.pools.slim, a.pools.indexers = agentapi.SlimPod, agentapi.SlimNode, agent.SlimPool, agent.PoolIndexers()
 	a.reserved = newSimCache("spiderreservedips", func(*v2beta1.SpiderReservedIP) bool { return true })
 	spaces := newSimCache("namespaces", func(*metav1.PartialObjectMetadata) bool { return true })
 	a.watchers = []simWatcher{a.pods, own, a.pools, a.reserved, spaces}
-	return node.Surroundings{
+	return agent.Surroundings{
 		Pods: a.pods.informer(), Node: own.informer(), Pools: a.pools.informer(), ReservedIPs: a.reserved.informer(), Namespaces: spaces.informer(),
 		Coordinators:    newSimCache("spidercoordinators", func(*v2beta1.SpiderCoordinator) bool { return true }).informer(),
 		FindInSandboxes: func(_ context.Context, addrs []netip.Addr) ([]netip.Addr, error) { return h.findOn(n, addrs), nil },

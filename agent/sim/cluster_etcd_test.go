@@ -2,7 +2,7 @@ package sim
 
 import (
 	"context"
-	"github.com/holdfast-ipam/holdfast/agent/internal/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -41,7 +41,7 @@ type simLog struct {
 func (simLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l simLog) Handle(_ context.Context, r slog.Record) error {
-	if r.Message == node.JournalReplayedMessage {
+	if r.Message == agent.JournalReplayedMessage {
 		l.node.replayed.Store(true)
 		for a := range r.Attrs {
 			l.node.hasBlocksLeft.Store(a.Value.Int64() > 0)

@@ -3,7 +3,7 @@ package sim
 import (
 	"cmp"
 	"context"
-	"github.com/holdfast-ipam/holdfast/agent/internal/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
 	"maps"
 	"net/netip"
@@ -76,7 +76,7 @@ func (h *sim) awaitsYield(p *simPod, addr netip.Addr) bool {
 
 // hasWaitedForYield reports whether a pod has given another node's agent the time to yield an address.
 func (h *sim) hasWaitedForYield(p *simPod, addr netip.Addr) bool {
-	patience := map[bool]time.Duration{true: backups.MaxYieldWait, false: node.StaticAddressWaitTimeout - node.MaxAcquirePause}[p.sticky()]
+	patience := map[bool]time.Duration{true: backups.MaxYieldWait, false: agent.StaticAddressWaitTimeout - agent.MaxAcquirePause}[p.sticky()]
 	return h.awaitsYield(p, addr) && time.Since(p.bound) >= patience
 }
 

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	nodeagent "github.com/holdfast-ipam/holdfast/agent/node"
+	nodeagent "github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	nodeagent "github.com/holdfast-ipam/holdfast/agent/node"
+	nodeagent "github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"

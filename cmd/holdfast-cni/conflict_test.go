@@ -28,7 +28,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
+	agentnode "github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/crds"

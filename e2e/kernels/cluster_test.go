@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
-	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -93,8 +93,8 @@ func runInCluster(m *testing.M) error {
 		cluster.Put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})
 		config := daemon.DefaultConfig()
 		config.EnableIPConflictDetection, config.EnableGatewayDetection = name == nodeProbing, name == nodeProbing
-		o := agentnode.Options{Options: options(name), Socket: socketOf(name), Journal: filepath.Join(cluster.dir, name+".journal")}
-		programs.Go(func() error { return agentnode.Run(ctx, cluster.Config(), o, config, log) })
+		o := agent.Options{Options: options(name), Socket: socketOf(name), Journal: filepath.Join(cluster.dir, name+".journal")}
+		programs.Go(func() error { return agent.Run(ctx, cluster.Config(), o, config, log) })
 	}
 	err = apitest.Await(ctx, time.Minute, "the cluster is ready", func(ctx context.Context) (err error) {
 		if status := memapi.Get[*v2beta1.SpiderCoordinator](cluster.Server, "spidercoordinators", "default").Status; len(status.ServiceCIDR) == 0 {

@@ -21,7 +21,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 
-	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -217,11 +217,11 @@ func (n *node) run(t *testing.T) {
 	options := func(pod, address string) daemon.Options {
 		return daemon.Options{NodeName: "worker", Namespace: "kube-system", PodName: pod, Version: "test", HTTPAddress: address, History: filepath.Join(n.dir, pod+".history")}
 	}
-	ofAgent := agentnode.Options{Options: options("node", n.http[0]), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db")}
+	ofAgent := agent.Options{Options: options("node", n.http[0]), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db")}
 	ofController := manager.Options{Options: options("cluster", n.http[1]), WebhookAddress: "127.0.0.1:0"}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 2)
-	go func() { ended <- agentnode.Run(ctx, servers.Config(t), ofAgent, config, log) }()
+	go func() { ended <- agent.Run(ctx, servers.Config(t), ofAgent, config, log) }()
 	go func() { ended <- manager.Run(ctx, servers.Config(t), ofController, config, log) }()
 	t.Cleanup(func() {
 		cancel()

@@ -24,7 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -197,9 +197,9 @@ func (n *node) start(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var programs errgroup.Group
 	log := slog.New(slog.DiscardHandler)
-	ofAgent := agentnode.Options{Options: n.options("agent"), Socket: n.client.Socket, Journal: n.journal(), NodeNetwork: n.network}
+	ofAgent := agent.Options{Options: n.options("agent"), Socket: n.client.Socket, Journal: n.journal(), NodeNetwork: n.network}
 	ofAgent.HTTPAddress = n.http
-	programs.Go(func() error { return agentnode.Run(ctx, config, ofAgent, n.config, log) })
+	programs.Go(func() error { return agent.Run(ctx, config, ofAgent, n.config, log) })
 	programs.Go(func() error {
 		return manager.Run(ctx, config, manager.Options{Options: n.options("controller")}, n.config, log)
 	})

@@ -2,7 +2,7 @@
 package features
 
 import (
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
 	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
@@ -13,9 +13,9 @@ import (
 
 // All returns the features. The agent calls them in this order: renumbering follows backups, which may find that a
 // restored pod keeps its addresses.
-func All(dranetSocket string) agent.Features {
-	return agent.Features{PoolSources: feature.PoolSources(), New: func(parts *agent.Parts) []agent.Feature {
-		return []agent.Feature{
+func All(dranetSocket string) agentapi.Features {
+	return agentapi.Features{PoolSources: feature.PoolSources(), New: func(parts *agentapi.Parts) []agentapi.Feature {
+		return []agentapi.Feature{
 			rails.New(parts, dranetSocket),
 			machines.New(parts),
 			backups.New(parts),

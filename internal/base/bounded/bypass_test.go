@@ -95,7 +95,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		// Only the commands of administrators describe CNI configurations, each of a file or an object of a limited size.
 		"internal/diagnose/nodeinfo/cnifile.go",
 		// These are requests whose bodies are limited.
-		"agent/internal/node/server.go", "internal/feature/rails/onnode/onnode.go", "internal/controller/admission/handler.go",
+		"agent/server.go", "internal/feature/rails/onnode/onnode.go", "internal/controller/admission/handler.go",
 		// These decode an answer of the API server into strings, in the place of client-go.
 		"internal/feature/machines/machines.go", "internal/kube/ipamclaim/types.go", "internal/feature/subnets/autopools/client.go",
 		"internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go",

@@ -80,7 +80,7 @@ type LeakedAddressGC struct {
 	// ZombieOnReadyNode releases the addresses of a finished pod even if no CNI DEL has arrived. The kubelet
 	// must have reported that every container has ended, and the pod's grace period must have passed. The
 	// risk is that a leftover sandbox keeps answering on the released address. The setting has no effect
-	// where the agent can see the sandbox's network namespace (agent/internal/node/netns.go).
+	// where the agent can see the sandbox's network namespace (agent/netns.go).
 	ZombieOnReadyNode bool `json:"zombieOnReadyNode"`
 	// Delay is an additional wait after a pod's grace period, before its addresses are released without a CNI
 	// DEL. It applies to ZombieOnReadyNode and to force-deleted pods.

@@ -26,7 +26,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
-	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -267,7 +267,7 @@ func (n *node) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var programs errgroup.Group
 	config, log := daemon.DefaultConfig(), slog.New(slog.DiscardHandler)
-	ofAgent := agentnode.Options{Options: n.options("holdfast"), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), NetnsDir: n.netns()}
+	ofAgent := agent.Options{Options: n.options("holdfast"), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), NetnsDir: n.netns()}
 	asAgent, asController := n.config, n.config
 	if n.hasChartRights {
 		self, err := n.kube.CoreV1().Nodes().Get(ctx, n.name, metav1.GetOptions{})
@@ -275,7 +275,7 @@ func (n *node) start() {
 		asAgent, asController = apitest.As(n.T, n.config, apitest.NodeAccount), apitest.As(n.T, n.config, apitest.ControllerAccount)
 		apitest.OnNode(asAgent, self)
 	}
-	programs.Go(func() error { return agentnode.Run(ctx, asAgent, ofAgent, config, log) })
+	programs.Go(func() error { return agent.Run(ctx, asAgent, ofAgent, config, log) })
 	programs.Go(func() error {
 		return manager.Run(ctx, asController, manager.Options{Options: n.options("holdfast-controller")}, config, log)
 	})

@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -40,22 +40,22 @@ const MaxYieldWait = 2 * time.Minute
 
 // Feature offers a pod's earlier addresses.
 type Feature struct {
-	agent.NoFeature
-	*agent.Parts
+	agentapi.NoFeature
+	*agentapi.Parts
 	// waitingSince has, by pod UID, the time at which each pod began to wait for another node to yield.
 	waitingSince sync.Map
 }
 
 // New returns the feature.
-func New(parts *agent.Parts) *Feature { return &Feature{Parts: parts} }
+func New(parts *agentapi.Parts) *Feature { return &Feature{Parts: parts} }
 
-// Watch implements [agent.Feature].
+// Watch implements [agentapi.Feature].
 func (f *Feature) Watch() error {
 	return f.Pods.Informer.OnChange(func(_, _ *corev1.Pod) {}, func(pod *corev1.Pod) { f.waitingSince.Delete(string(pod.UID)) })
 }
 
-// Candidates implements [agent.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+// Candidates implements [agentapi.Feature].
+func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
 	if isStartingFromBackup(x.Pod.Object) {
 		x.Bare.PlaceAhead = false
 	} else if !x.Bare.Sticky {
@@ -66,8 +66,8 @@ func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candid
 
 // restoration is the feature's part in one ADD.
 type restoration struct {
-	agent.NoCandidates
-	*agent.Addition
+	agentapi.NoCandidates
+	*agentapi.Addition
 	feature *Feature
 	// earlier has the addresses that the interface had, at most one of each IP version.
 	earlier []lease.EndpointAddress
@@ -90,7 +90,7 @@ func (x *restoration) Drop(failure error) bool {
 	if _, isStatic := x.StaticInPlaceOf(addr); isStatic || !slices.Contains(x.Request.Chosen, addr) {
 		return false
 	}
-	if isTaken && x.Request.Sticky && agent.IsOnlyLeased(taken) {
+	if isTaken && x.Request.Sticky && agentapi.IsOnlyLeased(taken) {
 		since, _ := x.feature.waitingSince.LoadOrStore(x.Request.Owner.PodUID, time.Now())
 		if time.Since(since.(time.Time)) < MaxYieldWait {
 			return false
@@ -100,7 +100,7 @@ func (x *restoration) Drop(failure error) bool {
 	return true
 }
 
-const errEndpointNotRestoredYet = agent.NotYetError("the pod is restored from a backup, and waits for its SpiderEndpoint, which has its earlier addresses: " +
+const errEndpointNotRestoredYet = agentapi.NotYetError("the pod is restored from a backup, and waits for its SpiderEndpoint, which has its earlier addresses: " +
 	"it starts without them when its owner is restored, or after 5 minutes")
 
 // notInPoolYetError means that an earlier address may still be added to the pod's automatic pool.
@@ -242,7 +242,7 @@ func (x *restoration) refuseEarlierAddress(addr netip.Addr) error {
 	reason := "no pool of the interface offers it"
 	if with := holder.PoolsContaining(pools, addr); len(with) > 0 {
 		if err := selection.CheckLoss(&x.In, selection.New, with[0], addr); err != nil && x.Request.Sticky {
-			return agent.InvalidConfigError(err)
+			return agentapi.InvalidConfigError(err)
 		}
 		if refusal := selection.MayHave(&x.In, selection.New, with[0], addr); refusal != "" {
 			reason = "pool " + with[0].Name + " " + refusal

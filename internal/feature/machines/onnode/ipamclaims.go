@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
@@ -102,7 +102,7 @@ func (f *Feature) ofInterface(ctx context.Context, pod *selection.Pod, q *cni.Ad
 		return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
 	}
 	f.recordAddResult(pod, q.Interface, nil) // Only an ADD in the IPAMClaim's own network may change its status.
-	return none, agent.InvalidConfigError(err)
+	return none, agentapi.InvalidConfigError(err)
 }
 
 // fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
@@ -121,11 +121,11 @@ func (f *Feature) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname
 			}
 		}
 	}
-	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, agent.ErrRetrySoon)
+	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, agentapi.ErrRetrySoon)
 	options := metav1.SingleObject(metav1.ObjectMeta{Name: name})
 	if name == "" {
 		options = metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}
-		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, agent.ErrRetrySoon)
+		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, agentapi.ErrRetrySoon)
 	}
 	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
 	found, err := f.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
@@ -193,7 +193,7 @@ func (f *Feature) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifna
 		return nil
 	}
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	assigned, err := agent.AssignedConfigs(f.Lessee, func(e *lease.Entry) bool {
+	assigned, err := agentapi.AssignedConfigs(f.Lessee, func(e *lease.Entry) bool {
 		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil
@@ -201,7 +201,7 @@ func (f *Feature) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifna
 		return err
 	}
 	ipamClaim, err := f.fetchIPAMClaim(ctx, pod, ifname, name)
-	if errors.Is(err, agent.ErrRetrySoon) || apierrors.IsNotFound(err) {
+	if errors.Is(err, agentapi.ErrRetrySoon) || apierrors.IsNotFound(err) {
 		return nil
 	}
 	if ipamClaim == nil {

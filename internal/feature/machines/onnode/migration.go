@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -76,7 +76,7 @@ func (f *Feature) refuseGuestWithUnknownAddress(ctx context.Context, q *cni.AddR
 	if passed, err := f.isInterfacePassedToMachine(ctx, pod, q); err != nil || !passed {
 		return err
 	}
-	return agent.InvalidConfigError(fmt.Errorf(
+	return agentapi.InvalidConfigError(fmt.Errorf(
 		"virtual machine %s receives a guest from another machine, and the guest keeps its address on %s: name the guest's address of each IP version in annotation %s of the machine's template, or in its IPAMClaim",
 		pod.Machine, q.Interface, selection.AddressesAnnotation))
 }

@@ -14,7 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/machines/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -25,8 +25,8 @@ import (
 
 // Feature serves the pods of virtual machines, and other pods with IPAMClaims.
 type Feature struct {
-	agent.NoFeature
-	*agent.Parts
+	agentapi.NoFeature
+	*agentapi.Parts
 
 	// wake requests a call of [Feature.WriteDueStatuses].
 	wake chan struct{}
@@ -38,13 +38,13 @@ type Feature struct {
 }
 
 // New returns the feature.
-func New(parts *agent.Parts) *Feature {
+func New(parts *agentapi.Parts) *Feature {
 	return &Feature{
 		Parts: parts, wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{},
 	}
 }
 
-// Watch implements [agent.Feature].
+// Watch implements [agentapi.Feature].
 func (f *Feature) Watch() error {
 	return f.Pods.Informer.On(func(was, pod *corev1.Pod) {
 		if was == nil && identity.RefersToIPAMClaim(pod) {
@@ -53,10 +53,10 @@ func (f *Feature) Watch() error {
 	}, f.forgetPod)
 }
 
-// Loops implements [agent.Feature].
-func (f *Feature) Loops() []agent.Loop {
-	return []agent.Loop{
-		agent.Every(failedMigrationCheckPeriod, f.Log, "take addresses back after a failed migration", f.ReclaimAfterFailedMigration),
+// Loops implements [agentapi.Feature].
+func (f *Feature) Loops() []agentapi.Loop {
+	return []agentapi.Loop{
+		agentapi.Every(failedMigrationCheckPeriod, f.Log, "take addresses back after a failed migration", f.ReclaimAfterFailedMigration),
 		func(ctx context.Context) error {
 			for pause := time.Duration(0); clock.Sleep(ctx, pause, f.wake); {
 				pause = f.WriteDueStatuses(ctx)
@@ -67,7 +67,7 @@ func (f *Feature) Loops() []agent.Loop {
 }
 
 // Candidates passes the addresses of the interface's IPAMClaim to the selection.
-func (f *Feature) Candidates(ctx context.Context, x *agent.Addition) (_ agent.Candidates, err error) {
+func (f *Feature) Candidates(ctx context.Context, x *agentapi.Addition) (_ agentapi.Candidates, err error) {
 	if x.Pod.Machine == "" && len(x.Pod.IPAMClaims) == 0 {
 		return nil, nil
 	}
@@ -77,8 +77,8 @@ func (f *Feature) Candidates(ctx context.Context, x *agent.Addition) (_ agent.Ca
 
 // guest is the feature's part in one ADD.
 type guest struct {
-	agent.NoCandidates
-	*agent.Addition
+	agentapi.NoCandidates
+	*agentapi.Addition
 	feature *Feature
 }
 

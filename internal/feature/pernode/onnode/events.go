@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -24,7 +24,7 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 	var firstPart string
 	current := node.Labels[v2beta1.LabelNodeNumber]
 	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Assigned && !e.BelongsToVirtualMachine() }) {
-		stored, ok := f.Pools.Get(agent.PoolOfEntry(&e))
+		stored, ok := f.Pools.Get(agentapi.PoolOfEntry(&e))
 		if !ok {
 			continue
 		}
@@ -57,7 +57,7 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 func (f *Feature) warnAboutEvictedAddress(e *lease.Entry, reason string) {
 	owner := e.Owner
 	if next, here := f.Pods.Cached(e.Namespace, e.Pod); here {
-		if owner.PodUID = identity.RuntimePodUID(next); owner != e.Owner && agent.HasAddress(f.Lessee, owner) {
+		if owner.PodUID = identity.RuntimePodUID(next); owner != e.Owner && agentapi.HasAddress(f.Lessee, owner) {
 			return // The CNI ADD has recorded the event.
 		}
 	}

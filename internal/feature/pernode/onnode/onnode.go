@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -21,14 +21,14 @@ import (
 
 // Feature manages the node's parts.
 type Feature struct {
-	agent.NoFeature
-	*agent.Parts
+	agentapi.NoFeature
+	*agentapi.Parts
 }
 
 // New returns the feature.
-func New(parts *agent.Parts) *Feature { return &Feature{Parts: parts} }
+func New(parts *agentapi.Parts) *Feature { return &Feature{Parts: parts} }
 
-// Watch implements [agent.Feature].
+// Watch implements [agentapi.Feature].
 func (f *Feature) Watch() error {
 	return errors.Join(
 		f.OwnNode.Informer.On(func(was, is *corev1.Node) {
@@ -47,15 +47,15 @@ func (f *Feature) Watch() error {
 		}, nil))
 }
 
-// Candidates implements [agent.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+// Candidates implements [agentapi.Feature].
+func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
 	return &eviction{Addition: x, feature: f}, nil
 }
 
 // eviction is the feature's part in one ADD.
 type eviction struct {
-	agent.NoCandidates
-	*agent.Addition
+	agentapi.NoCandidates
+	*agentapi.Addition
 	feature     *Feature
 	hasSearched bool
 }
@@ -187,7 +187,7 @@ func runsWithoutUnleasedAddress(pod *corev1.Pod, e *lease.Endpoint, addr netip.A
 func (f *Feature) Resync() {
 	node := f.OwnNode.Cached()
 	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.BelongsToVirtualMachine() }) {
-		name := agent.PoolOfEntry(&e)
+		name := agentapi.PoolOfEntry(&e)
 		pool, ok := f.Pools.Get(name)
 		if !ok || node == nil || f.Pods.HasLivePod(&e) {
 			continue

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
@@ -19,16 +19,18 @@ import (
 
 // Feature gives addresses to DRANET's NICs.
 type Feature struct {
-	agent.NoFeature
-	*agent.Parts
+	agentapi.NoFeature
+	*agentapi.Parts
 	socket string
 }
 
 // New returns the feature. With an empty path, it opens no socket.
-func New(parts *agent.Parts, socket string) *Feature { return &Feature{Parts: parts, socket: socket} }
+func New(parts *agentapi.Parts, socket string) *Feature {
+	return &Feature{Parts: parts, socket: socket}
+}
 
 // Candidates passes the pools of a NIC's profile to [dranet.PoolsOfProfile].
-func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
 	x.Given.Profile = dranet.RequestedPoolNames(x.CNI)
 	return nil, nil
 }
@@ -42,32 +44,32 @@ func (f *Feature) Serve(ctx context.Context) error {
 	if f.socket == "" {
 		return nil
 	}
-	l, err := agent.Listen(f.socket)
+	l, err := agentapi.Listen(f.socket)
 	if err != nil {
 		return err
 	}
-	return agent.Serve(ctx, l, f.Handler())
+	return agentapi.Serve(ctx, l, f.Handler())
 }
 
 // Handler answers the requests of DRANET.
 func (f *Feature) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		agent.WriteJSON(w, http.StatusOK, map[string]bool{"cloudProvider": false, "profileProvider": true})
+		agentapi.WriteJSON(w, http.StatusOK, map[string]bool{"cloudProvider": false, "profileProvider": true})
 	})
 	for path, answer := range map[string]func(context.Context, *dranet.ProfileRequest) (int, any){
 		"/GetProfileConfig": f.handleDRANETAdd, "/ReleaseProfileConfig": f.handleDRANETDel,
 	} {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
 			var q dranet.ProfileRequest
-			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, agent.MaxRequestBytes)).Decode(&q); err != nil {
-				agent.WriteJSON(w, http.StatusBadRequest, "the agent cannot read the request: "+err.Error())
+			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, agentapi.MaxRequestBytes)).Decode(&q); err != nil {
+				agentapi.WriteJSON(w, http.StatusBadRequest, "the agent cannot read the request: "+err.Error())
 				return
 			}
 			ctx, cancel := context.WithTimeout(r.Context(), dranetTimeout)
 			defer cancel()
 			status, body := answer(ctx, &q)
-			agent.WriteJSON(w, status, body)
+			agentapi.WriteJSON(w, status, body)
 		})
 	}
 	return mux
@@ -87,11 +89,11 @@ func (f *Feature) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest)
 		return http.StatusOK, r.NICConfigFromResult(q.Interface, result)
 	}
 	_, taken := errors.AsType[*lease.TakenError](err)
-	cniErr := agent.CNIError(err)
+	cniErr := agentapi.CNIError(err)
 	switch {
 	case taken:
 		status = http.StatusConflict
-	case agent.HTTPStatus(err, cniErr) != http.StatusUnprocessableEntity:
+	case agentapi.HTTPStatus(err, cniErr) != http.StatusUnprocessableEntity:
 		status = http.StatusInternalServerError
 	case slices.ContainsFunc(dranet.RequestedPoolNames(q), func(name string) bool { _, ok := f.Pools.Get(name); return !ok }):
 		status = http.StatusNotFound

@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/agent"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -29,12 +29,12 @@ const holderIndex = "renumbered"
 
 // Feature offers a new address in the place of a kept one.
 type Feature struct {
-	agent.NoFeature
-	*agent.Parts
+	agentapi.NoFeature
+	*agentapi.Parts
 }
 
 // New returns the feature.
-func New(parts *agent.Parts) *Feature {
+func New(parts *agentapi.Parts) *Feature {
 	// The informer is not running yet, and no other index has the name.
 	_ = parts.Pools.AddTypedIndexers(cache.TypedIndexers[*v2beta1.SpiderIPPool]{holderIndex: func(pool *v2beta1.SpiderIPPool) (names []string, _ error) {
 		for _, r := range renumber.RequestsIn(pool) {
@@ -45,8 +45,8 @@ func New(parts *agent.Parts) *Feature {
 	return &Feature{Parts: parts}
 }
 
-// Candidates implements [agent.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candidates, error) {
+// Candidates implements [agentapi.Feature].
+func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
 	if x.IsAhead() {
 		return nil, nil
 	}
@@ -55,8 +55,8 @@ func (f *Feature) Candidates(_ context.Context, x *agent.Addition) (agent.Candid
 
 // replacement is the feature's part in one ADD.
 type replacement struct {
-	agent.NoCandidates
-	*agent.Addition
+	agentapi.NoCandidates
+	*agentapi.Addition
 	feature *Feature
 	// pending lists the requests for the pod, and due those that apply to this interface.
 	pending, due []renumber.Request
@@ -97,7 +97,7 @@ func (x *replacement) Drop(failure error) bool {
 	if !x.In.Renumbering.Replacing || !meansNoAddressAvailable(failure) {
 		return false
 	}
-	x.failure = cmp.Or(agent.CNIError(failure).Details, failure.Error())
+	x.failure = cmp.Or(agentapi.CNIError(failure).Details, failure.Error())
 	return true
 }
 
@@ -116,7 +116,7 @@ func (x *replacement) Report(entries []lease.Entry, err error) {
 				e.Owner.Interface, e.Addr, x.obstacleTo(&request), selection.RenumberCommand(pod.Namespace, e.Addr))
 		} else {
 			x.feature.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
-				e.Owner.Interface, e.Addr, agent.PoolOfEntry(&e), request.Address)
+				e.Owner.Interface, e.Addr, agentapi.PoolOfEntry(&e), request.Address)
 		}
 	}
 }

@@ -1,0 +1,30 @@
+package agent
+
+import (
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// keepsForwarding reports whether a sandbox's forwarding may have been turned on for it, so that the plugin has to leave
+// it on. pod may be nil. That is so in three cases:
+//
+//   - The pod sets the sysctl, which CRI-O applies before the networks.
+//   - The plugin has run for another interface, and a plugin such as tuning may have followed it.
+//   - KubeVirt may plug the interface into a running machine that it masquerades.
+func (a *Agent) keepsForwarding(q *cni.AddRequest, pod *selection.Pod, isMachine bool) bool {
+	if pod != nil && bounded.ForwardingOf(pod.Object) != nil {
+		return true
+	}
+	if q.Interface == cluster.FirstInterface {
+		return false
+	}
+	return isMachine || slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), func(e lease.Entry) bool {
+		return e.Answered() && e.Container == q.ContainerID && e.Owner.Interface != q.Interface && !dra.IsInterface(e.Owner.Interface)
+	})
+}

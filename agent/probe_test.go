@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+func TestProbeIsLongOnlyWhereAnotherHolderIsLikely(t *testing.T) {
+	now, used := time.Now(), netip.MustParseAddr("10.0.0.1")
+	byDefault := func(*daemon.Config) {}
+	for name, c := range map[string]struct {
+		configure func(*daemon.Config)
+		entry     lease.Entry
+		want      cni.Probe
+	}{
+		"any address":                       {byDefault, lease.Entry{Origin: lease.OriginPicked}, cni.ProbeQuick},
+		"a kept address":                    {byDefault, lease.Entry{Sticky: true}, cni.ProbeQuick},
+		"the static address of each pod":    {byDefault, lease.Entry{Origin: lease.OriginNamed}, cni.ProbeQuick},
+		"a static address at its first use": {byDefault, lease.Entry{Sticky: true, Origin: lease.OriginNamed}, cni.ProbeLong},
+		"an address that has had a holder":  {byDefault, lease.Entry{Addr: used}, cni.ProbeLong},
+		"a pod that has met a holder":       {byDefault, lease.Entry{Owner: lease.Owner{PodUID: "met"}}, cni.ProbeLong},
+		"a pod that met one long ago":       {byDefault, lease.Entry{Owner: lease.Owner{PodUID: "once"}}, cni.ProbeQuick},
+		"with detection on":                 {func(c *daemon.Config) { c.EnableIPConflictDetection, c.ProbeAddresses = true, false }, lease.Entry{}, cni.ProbeRequired},
+		"with the probes off":               {func(c *daemon.Config) { c.ProbeAddresses = false }, lease.Entry{Addr: used}, ""},
+	} {
+		a := &Agent{Daemon: &daemon.Daemon{Now: func() time.Time { return now }}, config: daemon.DefaultConfig()}
+		c.configure(&a.config)
+		a.recentConflicts.note("once", nil, now.Add(-conflictMemory-time.Second))
+		a.recentConflicts.note("met", []netip.Addr{used}, now.Add(-time.Minute))
+		if got := a.probeFor(&c.entry); got != c.want {
+			t.Errorf("%s: the probe is %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestLastingConflictIsCountedOnceAndItsEventRepeated(t *testing.T) {
+	var r runningConflicts
+	began, conflict := time.Now(), []nodenet.Conflict{{MAC: "02:00:00:00:00:01"}}
+	for _, step := range []struct {
+		after          time.Duration
+		reported       []nodenet.Conflict
+		fresh, lasting int
+	}{
+		{0, conflict, 1, 0},
+		{time.Minute, conflict, 0, 0},
+		{conflictEventPeriod, conflict, 0, 1},
+		{conflictEventPeriod + time.Minute, nil, 0, 0},
+		{conflictEventPeriod + 2*time.Minute, conflict, 1, 0},
+	} {
+		if fresh, lasting := r.update(step.reported, began.Add(step.after)); len(fresh) != step.fresh || len(lasting) != step.lasting {
+			t.Errorf("after %s, %v are new and %v due again; want %d and %d", step.after, fresh, lasting, step.fresh, step.lasting)
+		}
+	}
+}

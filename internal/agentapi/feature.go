@@ -1,0 +1,84 @@
+package agentapi
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Features are the optional features of an agent.
+type Features struct {
+	PoolSources []selection.Source
+	// New makes the features, once the agent has its parts.
+	New func(*Parts) []Feature
+}
+
+// Feature is what an optional feature does on a node. It embeds [NoFeature], and implements what it needs.
+type Feature interface {
+	// Serve answers the feature's own clients, from the agent's start until ctx ends. An error ends the agent.
+	Serve(ctx context.Context) error
+	// Watch registers event handlers. It is called once, when the agent may assign addresses.
+	Watch() error
+	// Loops lists the work that runs from then on.
+	Loops() []Loop
+	// Resync is called each time the agent has compared its leases with the blocks.
+	Resync()
+	// Candidates returns the feature's part in a CNI ADD that the journal cannot answer, or nil. It may change the
+	// fields Bare and Given. An error fails the ADD.
+	Candidates(context.Context, *Addition) (Candidates, error)
+	// Amend may change the result of an ADD of a known pod, before the plugin gets it.
+	Amend(context.Context, *cni.AddRequest, *selection.Pod, []lease.Entry, *cni.AddResult) error
+}
+
+// Loop is work that runs until ctx ends. An error ends the agent.
+type Loop func(ctx context.Context) error
+
+// NoFeature is the [Feature] that does nothing.
+type NoFeature struct{}
+
+func (NoFeature) Serve(context.Context) error                               { return nil }
+func (NoFeature) Watch() error                                              { return nil }
+func (NoFeature) Loops() []Loop                                             { return nil }
+func (NoFeature) Resync()                                                   {}
+func (NoFeature) Candidates(context.Context, *Addition) (Candidates, error) { return nil, nil }
+func (NoFeature) Amend(context.Context, *cni.AddRequest, *selection.Pod, []lease.Entry, *cni.AddResult) error {
+	return nil
+}
+
+// Parts is what a feature may use of the agent.
+type Parts struct {
+	*daemon.Daemon
+	Config *daemon.Config
+	// Node is the name and UID under which Lessee leases.
+	Node   lease.Node
+	Lessee *lease.Lessee
+
+	Pods    *Pods
+	OwnNode *OwnNode
+	// Pools is not running yet while the features are made, so they can add indexes.
+	Pools watch.Informer[*v2beta1.SpiderIPPool]
+
+	// ReadEndpoint reads a SpiderEndpoint. AwaitedEndpoint returns it as the agent has last read it while it awaited its
+	// first pod, or else an empty one. RewriteEndpoint queues a write of it.
+	ReadEndpoint    func(ctx context.Context, namespace, name string) (lease.Endpoint, error)
+	AwaitedEndpoint func(namespace, name string) *lease.Endpoint
+	RewriteEndpoint func(namespace, name string)
+	// UsePool counts a pool as in use on this node. ReconcileLeases lets the node lease what it lacks, and yield the rest.
+	UsePool         func(name string)
+	ReconcileLeases func()
+	// Add and Del handle a request as if it had come from the CNI plugin.
+	Add func(context.Context, *cni.AddRequest) (*cni.AddResult, error)
+	Del func(context.Context, *cni.DelRequest) error
+}
+
+// Every returns the loop that runs a step periodically, and logs its errors.
+func Every(period time.Duration, log *slog.Logger, name string, step func(context.Context) error) Loop {
+	return func(ctx context.Context) error { return daemon.RunPeriodically(ctx, period, log, name, step) }
+}
