@@ -166,9 +166,8 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 	t.Helper()
 	p := detailed(t, ranges)
-	q := &cni.AddRequest{Network: "net", Attachment: cni.Attachment{
-		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"},
-	}}
+	q := &cni.AddRequest{Network: "net",
+		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"}}
 	_, err := a.lessee.Acquire(t.Context(), lease.Request{
 		Owner: sandboxOf(q.Attachment).Owner, Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lease.Pool{{p}},

@@ -23,11 +23,9 @@ func TestAddGoesOnAsSoonAsItsAutomaticPoolIsThereOrHasGrown(t *testing.T) {
 	a.config.Subnets = application.Settings{EnableSubnets: true, EnableAutomaticPools: true}
 	newPod := func(name string) *corev1.Pod {
 		return apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Name: name, Annotations: map[string]string{application.SubnetAnnotation: `{"ipv4": ["lan"]}`},
-				OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "automatic", UID: "1", Controller: new(true)}},
-			},
-			Spec: corev1.PodSpec{NodeName: "automatic", Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+			Name: name, Annotations: map[string]string{application.SubnetAnnotation: `{"ipv4": ["lan"]}`},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "automatic", UID: "1", Controller: new(true)}},
+			Spec:            corev1.PodSpec{NodeName: "automatic", Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 		}, metav1.CreateOptions{}))
 	}
 	// startOnce sends the pod's ADD twice. The first one gives up, and the second one waits until write has run.
@@ -53,7 +51,7 @@ func TestAddGoesOnAsSoonAsItsAutomaticPoolIsThereOrHasGrown(t *testing.T) {
 		}
 	}
 	pool := subnetdemand.NewPool(&subnetdemand.Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "ReplicaSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "automatic"},
+		APIVersion: "apps/v1", Kind: "ReplicaSet", Namespace: "default", Name: "automatic",
 	}, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "automatic", "10.139.0.0/16", v2beta1.Ranges{"10.139.0.1"}
 	stored := apitest.Must[*v2beta1.SpiderIPPool](t)

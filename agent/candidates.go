@@ -43,9 +43,8 @@ func (a *Agent) newAddition(ctx context.Context, q *cni.AddRequest, r lease.Requ
 	if err != nil {
 		return nil, err
 	}
-	x := &addition{lostByMove: lossReasonByAddress{}, Addition: agentapi.Addition{
-		CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(r, pod), Given: in, Kept: lossReasonByAddress{},
-	}}
+	x := &addition{lostByMove: lossReasonByAddress{},
+		CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(r, pod), Given: in, Kept: lossReasonByAddress{}}
 	for _, f := range a.features {
 		c, err := f.Candidates(ctx, &x.Addition)
 		if err != nil {

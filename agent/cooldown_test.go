@@ -25,8 +25,8 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	there := d.netnsFileID(nameIn(t, d.path, "there"))
 	shown := cacheOf[*corev1.Pod](t)
 	deleting := metav1.Now()
-	shown.add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "lives", UID: "u"}})
-	shown.add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "ends", UID: "u", DeletionTimestamp: &deleting}})
+	shown.add(&corev1.Pod{Namespace: "default", Name: "lives", UID: "u"})
+	shown.add(&corev1.Pod{Namespace: "default", Name: "ends", UID: "u", DeletionTimestamp: &deleting})
 	scarce, rich := pool(t, 0, "10.0.0.0-10.0.0.9"), pool(t, 1, "10.0.0.0-10.0.0.9")
 	began := time.Unix(1000, 0)
 	entry := func(pod string, netns ...string) lease.Entry {
@@ -85,10 +85,10 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	defer cancel()
 	go func() {
 		pod := l.decodePod(next)
-		q := &cni.AddRequest{Attachment: cni.Attachment{ContainerID: "next", Interface: "eth0", Pod: cni.Pod{Namespace: next.Namespace, Name: next.Name}}}
-		entries, _ := l.assign(ctx, &addition{Addition: agentapi.Addition{CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(newLeaseRequest(q), pod), Given: selection.Input{
+		q := &cni.AddRequest{ContainerID: "next", Interface: "eth0", Pod: cni.Pod{Namespace: next.Namespace, Name: next.Name}}
+		entries, _ := l.assign(ctx, &addition{CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(newLeaseRequest(q), pod), Given: selection.Input{
 			Pod: next, Namespace: &metav1.PartialObjectMetadata{}, Interface: "eth0", Pools: l.pools, DefaultIPv4: []string{p.Name}, EnableIPv4: true,
-		}}})
+		}})
 		got <- entries
 	}()
 	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")

@@ -31,7 +31,7 @@ var exact = cmp.Options{
 
 func synced(spec v2beta1.CoordinatorSpec) *v2beta1.SpiderCoordinator {
 	return &v2beta1.SpiderCoordinator{
-		ObjectMeta: metav1.ObjectMeta{Name: "default"}, Spec: spec,
+		Name: "default", Spec: spec,
 		Status: v2beta1.CoordinatorStatus{
 			Phase: v2beta1.CoordinatorSynced, OverlayPodCIDR: []string{"10.244.0.0/16", "fd00:244::/56"}, ServiceCIDR: []string{"10.96.0.0/12"},
 		},
@@ -211,7 +211,7 @@ type answer struct {
 
 func (c *coordinated) ask(t *testing.T, pod cni.Pod) answer {
 	t.Helper()
-	body, err := json.Marshal(cni.CoordinationRequest{Attachment: cni.Attachment{ContainerID: "c", Interface: "eth0", Pod: pod}})
+	body, err := json.Marshal(cni.CoordinationRequest{ContainerID: "c", Interface: "eth0", Pod: pod})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func (c *coordinated) answersOnItsSocket(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- agentapi.Serve(ctx, l, c.agent.socketHandler()) }()
 	client := &cni.Client{Socket: socket}
-	got, err := client.Coordination(t.Context(), cni.CoordinationRequest{Attachment: cni.Attachment{ContainerID: "c", Interface: "eth0", Pod: c.own()}})
+	got, err := client.Coordination(t.Context(), cni.CoordinationRequest{ContainerID: "c", Interface: "eth0", Pod: c.own()})
 	if diff := cmp.Diff(&cni.Coordination{Mode: "auto", DefaultRouteInterface: "net1", Interfaces: interfaces()}, got, exact); diff != "" || err != nil {
 		t.Errorf("over the socket: %v (-want +got):\n%s", err, diff)
 	}
@@ -282,7 +282,7 @@ func (c *coordinated) refuses(t *testing.T, status int, says string) {
 func (c *coordinated) create(t *testing.T, name, mode string) {
 	t.Helper()
 	_, err := c.agent.Kinds.Coordinators().Create(t.Context(), &v2beta1.SpiderCoordinator{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.CoordinatorSpec{Mode: mode, PodCIDRType: "none"},
+		Name: name, Spec: v2beta1.CoordinatorSpec{Mode: mode, PodCIDRType: "none"},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -101,7 +101,7 @@ func (a *Agent) handleCNIAddAndReviewDefaultRoutes(ctx context.Context, q *cni.A
 			})
 		}
 	}
-	note := defaultRouteNote{Link: forecast.Link{Name: q.Interface, IsKnown: true, IsOwn: true, KeepsRoutesApart: q.Plugin == forecast.QuietPlugin || result.Machine}}
+	note := defaultRouteNote{Name: q.Interface, IsKnown: true, IsOwn: true, KeepsRoutesApart: q.Plugin == forecast.QuietPlugin || result.Machine}
 	for _, to := range q.Routes[:min(len(q.Routes), bounded.Routes)] {
 		if to.Bits() > 0 || !result.NoDefaultRoute {
 			note.Routes = append(note.Routes, forecast.Route{To: to})

@@ -54,7 +54,7 @@ func TestPodHasAnEventAboutTheRoutesOfItsNetworkUnlessALaterPluginMovesThem(t *t
 		{name: "plain"},
 		{name: "no-coordinator", nic: "net1", want: "Warning NoEffect annotation ipam.spidernet.io/default-route-nic has no effect"},
 	} {
-		definition := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Name: c.name}}
+		definition := &nadv1.NetworkAttachmentDefinition{Name: c.name}
 		definition.Spec.Config = `{"plugins":[{"type":"macvlan"}` + c.plugins + `]}`
 		apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.agent.Kube.Networks("default").Create(t.Context(), definition, metav1.CreateOptions{}))
 		pod := n.createPod("listed-routes-"+c.name, map[string]string{"k8s.v1.cni.cncf.io/networks": c.name, forecast.DefaultRouteAnnotation: c.nic})

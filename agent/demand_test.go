@@ -96,8 +96,8 @@ func TestReserveIsLeasedAsSoonAsItsPoolIsSurveyed(t *testing.T) {
 		t.Fatal(err)
 	}
 	pool, err := a.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "unsurveyed"},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.44.0.0/16", IPs: v2beta1.Ranges{"10.44.1.0-10.44.1.255"}},
+		Name: "unsurveyed",
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.44.0.0/16", IPs: v2beta1.Ranges{"10.44.1.0-10.44.1.255"}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

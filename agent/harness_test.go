@@ -66,8 +66,8 @@ func serverAlone(t *testing.T) *realServer {
 func (s *realServer) node(t *testing.T, name string) *corev1.Node {
 	t.Helper()
 	node, err := s.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
+		Name:   name,
+		Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -236,8 +236,8 @@ func eventually(t *testing.T, is func() bool, claim string, args ...any) {
 func (s *realServer) podWith(t *testing.T, node, name string, annotations map[string]string) *corev1.Pod {
 	t.Helper()
 	pod, err := s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+		Name: name, Annotations: annotations,
+		Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

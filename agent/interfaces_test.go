@@ -319,7 +319,7 @@ func TestReservedAddressIsNotAssigned(t *testing.T) {
 	has := got["eth0"].Addresses[0].Prefix.Addr()
 	// What it has, and all but one of the others.
 	_, err = a.Kinds.ReservedIPs().Create(t.Context(), &v2beta1.SpiderReservedIP{
-		ObjectMeta: metav1.ObjectMeta{Name: "taken"}, Spec: v2beta1.ReservedIPSpec{IPs: v2beta1.Ranges{"10.131.0.1-10.131.0.3"}},
+		Name: "taken", Spec: v2beta1.ReservedIPSpec{IPs: v2beta1.Ranges{"10.131.0.1-10.131.0.3"}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

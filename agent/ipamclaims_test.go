@@ -43,16 +43,16 @@ func TestAddGetsWhatTheIPAMClaimNamesByThen(t *testing.T) {
 	} {
 		t.Run(test.pod, func(t *testing.T) {
 			must := apitest.Must[*ipamclaim.IPAMClaim](t)
-			claim := must(claims.Create(t.Context(), &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Name: test.pod}, Spec: ipamclaim.Spec{Network: "lan"}}, metav1.CreateOptions{}))
+			claim := must(claims.Create(t.Context(), &ipamclaim.IPAMClaim{Name: test.pod, Spec: ipamclaim.Spec{Network: "lan"}}, metav1.CreateOptions{}))
 			setAddresses := func(ips ...string) {
 				claim.Status.IPs = ips
 				claim = must(claims.UpdateStatus(t.Context(), claim, metav1.UpdateOptions{}))
 			}
 			pod := &corev1.Pod{
-				ObjectMeta: metav1.ObjectMeta{Name: test.pod, Annotations: map[string]string{
+				Name: test.pod, Annotations: map[string]string{
 					"k8s.v1.cni.cncf.io/networks": fmt.Sprintf(`[{"name":"lan","interface":"net1","ipam-claim-reference":%q}]`, claim.Name),
 					selection.PoolListAnnotation:  `[{"interface":"net1","ipv4":["lan"]}]`,
-				}},
+				},
 				Spec: corev1.PodSpec{NodeName: a.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 			}
 			test.own(pod)

@@ -127,7 +127,7 @@ func TestKubeletThatDoesNotRenewItsLeaseIsSilent(t *testing.T) {
 	answers("without a Lease", true)
 	renewed := metav1.NewMicroTime(clock.now())
 	_, err := s.kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Create(t.Context(),
-		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "beating"}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}, metav1.CreateOptions{})
+		&coordinationv1.Lease{Name: "beating", Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go4.org/netipx"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -115,7 +114,7 @@ func TestFreedAddressOfAScarcePoolStaysBrieflyAndOnlyWhilePodsStart(t *testing.T
 func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 	const name = "10.0.0.0-10.0.0.9"
 	stored := cacheOf[*v2beta1.SpiderIPPool](t)
-	stored.add(&v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	stored.add(&v2beta1.SpiderIPPool{Name: name})
 	l := &leaseLoop{demand: newAddressDemand(&poolCache{informer: stored.Informer}, surveyed, time.Now)}
 	free := addrs("10.0.0.1", "10.9.0.1", "10.9.0.2")
 	lacking := func(when string, wants map[int]int) {

@@ -95,7 +95,7 @@ func (l *life) bear(t *testing.T, name string, sticky bool) *corev1.Pod {
 func (l *life) podOf(name string, sticky bool) *corev1.Pod {
 	grace, controller := int64(40), true
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: corev1.PodSpec{
 			NodeName: l.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}},
 			TerminationGracePeriodSeconds: &grace, RestartPolicy: corev1.RestartPolicyNever,
@@ -218,7 +218,7 @@ func (l *life) collector() *gc.Collector {
 	return &gc.Collector{
 		Cluster: l.Cluster,
 		StatefulSet: func(context.Context, string, string) (keep.StatefulSet, error) {
-			return keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: 1}}, nil
+			return keep.StatefulSet{Replicas: 1}, nil
 		},
 		Kinds: []gc.OwnerKind{machines.OwnerKind(l.Kube.REST(), true, nil)},
 	}
@@ -292,11 +292,11 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "shapes")
 	l := s.begin(t, "shapes", leasetest.NewDisk(nil))
-	four := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "shape4"}, Spec: v2beta1.IPPoolSpec{
+	four := &v2beta1.SpiderIPPool{Name: "shape4", Spec: v2beta1.IPPoolSpec{
 		Subnet: "10.31.0.0/16", IPs: []string{"10.31.0.1"}, Gateway: "10.31.255.254",
 		Routes: []v2beta1.Route{{Dst: "10.99.0.0/16", Gw: "10.31.0.254"}},
 	}}
-	six := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "shape6"}, Spec: v2beta1.IPPoolSpec{
+	six := &v2beta1.SpiderIPPool{Name: "shape6", Spec: v2beta1.IPPoolSpec{
 		Subnet: "fd00:31::/64", IPs: []string{"fd00:31::1"},
 	}}
 	apitest.SetSurveyed(four)
@@ -552,8 +552,8 @@ func TestPodOfAnEarlierNodeOfTheNameGetsAnEndpoint(t *testing.T) {
 	s.node(t, "reborn")
 	l := s.begin(t, "reborn", leasetest.NewDisk(nil))
 	if _, err := l.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "reborn"},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.26.0.0/16", IPs: []string{"10.26.0.1-10.26.0.9"}},
+		Name: "reborn",
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.26.0.0/16", IPs: []string{"10.26.0.1-10.26.0.9"}},
 	}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -118,12 +118,10 @@ func (l *life) launch(t *testing.T, machine, name string) *corev1.Pod {
 	t.Helper()
 	controller := true
 	return l.create(t, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Labels: map[string]string{"kubevirt.io": "virt-launcher"},
-			OwnerReferences: []metav1.OwnerReference{{
-				APIVersion: "kubevirt.io/v1", Kind: instanceKind, Name: machine, UID: "uid", Controller: &controller,
-			}},
-		},
+		Name: name, Labels: map[string]string{"kubevirt.io": "virt-launcher"},
+		OwnerReferences: []metav1.OwnerReference{{
+			APIVersion: "kubevirt.io/v1", Kind: instanceKind, Name: machine, UID: "uid", Controller: &controller,
+		}},
 		Spec: corev1.PodSpec{
 			NodeName: l.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}},
 			RestartPolicy: corev1.RestartPolicyNever,
@@ -134,7 +132,7 @@ func (l *life) launch(t *testing.T, machine, name string) *corev1.Pod {
 // lead runs a controller until the test ends.
 func (s *realServer) lead(t *testing.T, a *Agent) {
 	t.Helper()
-	o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "leader", History: filepath.Join(t.TempDir(), "history")}}
+	o := manager.Options{Namespace: "kube-system", PodName: "leader", History: filepath.Join(t.TempDir(), "history")}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -165,7 +163,7 @@ func machineLives(t *testing.T, s *realServer) {
 	s.lead(t, from.Agent)
 	const ranges = "10.30.0.1-10.30.0.9"
 	if _, err := from.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.30.0.0/16", IPs: []string{ranges}},
+		Name: "p", Spec: v2beta1.IPPoolSpec{Subnet: "10.30.0.0/16", IPs: []string{ranges}},
 	}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -29,7 +28,7 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		Addr: netip.MustParseAddr("10.65.0.1"), Owner: lease.Owner{PodUID: "u", Interface: "eth0"}, Sticky: true,
 		Detail: json.RawMessage(`{"pool":"former","prefix":"10.65.0.1/24"}`),
 	}
-	named := selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "present"}}}, From: "annotation ippool"}
+	named := selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{{Name: "present"}}, From: "annotation ippool"}
 	for name, test := range map[string]struct {
 		annotations map[string]string
 		of          assignmentOutcome
@@ -48,7 +47,7 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, ""},
 		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
 	} {
-		test.of.pod, test.of.addresses = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: test.annotations}}, []lease.Entry{kept}
+		test.of.pod, test.of.addresses = &corev1.Pod{Annotations: test.annotations}, []lease.Entry{kept}
 		var got string
 		for _, n := range test.of.podWarnings(identity.AddressKeepingRules{}, func(_ netip.Addr, pool string) string { return pool }) {
 			got += n.reason + ": " + n.text

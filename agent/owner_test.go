@@ -98,7 +98,7 @@ func TestExportedEndpointGetsTheOwnerOfAPodThatRunsWithoutItsAddress(t *testing.
 	s := startServer(t)
 	l := s.begin(t, s.node(t, "exported").Name, leasetest.NewDisk(nil))
 	exported := &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Name: "exported-1"},
+		Name: "exported-1",
 		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
 			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.36.0.1/16", IPv4Pool: "p"}},
 		}},

@@ -54,10 +54,9 @@ func (a *Agent) releasePreassignedAddresses(pod *corev1.Pod) {
 // StatefulSet's pod that has no address yet is then also assigned one. After a failure, the CNI ADD does all
 // this work.
 func (a *Agent) prepareAddressesForInterface(ctx context.Context, pod *selection.Pod, ifname string, podNamesPools bool) {
-	q := &cni.AddRequest{Attachment: cni.Attachment{
+	q := &cni.AddRequest{
 		Interface: ifname, // All runtimes use the same name for the first interface.
-		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID},
-	}}
+		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID}}
 	ctx = metrics.WithRequestCause(ctx, "prepare")
 	r := newLeaseRequest(q)
 	r.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName()

@@ -86,8 +86,8 @@ func TestFirstAddressIsPlacedOnceANewPoolIsSurveyed(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgent(t, "new-pool")
 	pool := &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "brand-new"},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.178.0.0/16", IPs: v2beta1.Ranges{"10.178.0.1-10.178.0.9"}},
+		Name: "brand-new",
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.178.0.0/16", IPs: v2beta1.Ranges{"10.178.0.1-10.178.0.9"}},
 	}
 	if _, err := a.Kinds.IPPools().Create(t.Context(), pool, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -104,11 +104,9 @@ func (s *realServer) firstOfASet(t *testing.T, a *Agent, pool string) *corev1.Po
 	t.Helper()
 	controller := true
 	pod, err := s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: pool + "-0", Annotations: map[string]string{selection.PoolListAnnotation: `[{"interface":"eth0","ipv4":["` + pool + `"]}]`},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: pool, UID: "set", Controller: &controller}},
-		},
-		Spec: corev1.PodSpec{NodeName: a.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+		Name: pool + "-0", Annotations: map[string]string{selection.PoolListAnnotation: `[{"interface":"eth0","ipv4":["` + pool + `"]}]`},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: pool, UID: "set", Controller: &controller}},
+		Spec:            corev1.PodSpec{NodeName: a.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

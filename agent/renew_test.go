@@ -29,11 +29,9 @@ func TestPodThatKeepsItsAddressGetsThePresentSubnetGatewayAndRoutes(t *testing.T
 	create := func(routes string) *corev1.Pod {
 		t.Helper()
 		pod, err := s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Name: "renewed-0", Annotations: map[string]string{selection.PoolAnnotation: `{"ipv4":["moving"]}`, selection.RoutesAnnotation: routes},
-				OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "renewed", UID: "set", Controller: &controller}},
-			},
-			Spec: corev1.PodSpec{NodeName: "renewed", Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+			Name: "renewed-0", Annotations: map[string]string{selection.PoolAnnotation: `{"ipv4":["moving"]}`, selection.RoutesAnnotation: routes},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "renewed", UID: "set", Controller: &controller}},
+			Spec:            corev1.PodSpec{NodeName: "renewed", Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)

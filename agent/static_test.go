@@ -146,7 +146,6 @@ func TestAddressOfTheNetworksAnnotationIsNotIgnored(t *testing.T) {
 
 // addOf is the ADD of a pod's first interface with the addresses that the runtime asks for.
 func addOf(pod *corev1.Pod, container string, static ...netip.Addr) *cni.AddRequest {
-	return &cni.AddRequest{Network: "lan", Chosen: static, Attachment: cni.Attachment{
-		ContainerID: container, Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)},
-	}}
+	return &cni.AddRequest{Network: "lan", Chosen: static,
+		ContainerID: container, Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
 }

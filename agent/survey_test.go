@@ -28,8 +28,8 @@ func TestPoolThatShrinksWhileAnAddWaitsIsSurveyedAsItWasSelected(t *testing.T) {
 		t.Fatal(err)
 	}
 	selected, err := a.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "shrinking"},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.179.0.0/16", IPs: v2beta1.Ranges{"10.179.0.1-10.179.0.9"}},
+		Name: "shrinking",
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.179.0.0/16", IPs: v2beta1.Ranges{"10.179.0.1-10.179.0.9"}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestAgentOfALargeClusterSurveysOnlyWhileNoControllerLeads(t *testing.T) {
 	s.pod(t, "first", "elsewhere")
 	s.pod(t, "second", "elsewhere")
 	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(a.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "large"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.179.0.0/16", IPs: v2beta1.Ranges{"10.179.0.1"}},
+		Name: "large", Spec: v2beta1.IPPoolSpec{Subnet: "10.179.0.0/16", IPs: v2beta1.Ranges{"10.179.0.1"}},
 	}, metav1.CreateOptions{}))
 	renew := func(holder string, ago time.Duration) {
 		t.Helper()

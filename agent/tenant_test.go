@@ -25,7 +25,7 @@ func newTenant(t *testing.T, name string) *tenant {
 	t.Helper()
 	s := startServer(t)
 	x := &tenant{realServer: s, a: s.readyAgent(t, name), namespace: name}
-	_, err := s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	_, err := s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,8 +38,8 @@ func (x *tenant) create(t *testing.T, namespace, name, set string, annotations m
 	t.Helper()
 	controller := true
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations, Labels: map[string]string{"app": set}},
-		Spec:       corev1.PodSpec{NodeName: x.a.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+		Name: name, Annotations: annotations, Labels: map[string]string{"app": set},
+		Spec: corev1.PodSpec{NodeName: x.a.node.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 	}
 	if set != "" {
 		pod.OwnerReferences = []metav1.OwnerReference{{
@@ -55,10 +55,9 @@ func (x *tenant) create(t *testing.T, namespace, name, set string, annotations m
 }
 
 func (x *tenant) add(ctx context.Context, pod *corev1.Pod, pools ...string) (*cni.AddResult, error) {
-	return x.a.handleCNIAdd(ctx, &cni.AddRequest{Network: "lan", DefaultIPv4Pools: pools, Attachment: cni.Attachment{
+	return x.a.handleCNIAdd(ctx, &cni.AddRequest{Network: "lan", DefaultIPv4Pools: pools,
 		ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0",
-		Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)},
-	}})
+		Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}})
 }
 
 func (x *tenant) addBriefly(t *testing.T, pod *corev1.Pod, pools ...string) (*cni.AddResult, error) {
@@ -97,9 +96,8 @@ func TestTenantGetsNoAddressOfAnotherNamespacesStatefulSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := x.a.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: cni.Attachment{
-			ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0", Pod: cni.Pod{Namespace: namespace, Name: pod.Name, UID: string(pod.UID)},
-		}}); err != nil {
+		if _, err := x.a.handleCNIDel(t.Context(), &cni.DelRequest{
+			ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0", Pod: cni.Pod{Namespace: namespace, Name: pod.Name, UID: string(pod.UID)}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := x.kube.CoreV1().Pods(namespace).Delete(t.Context(), pod.Name, *metav1.NewDeleteOptions(0)); err != nil {

@@ -34,16 +34,16 @@ func TestMessagesHaveTheWordsThatAlertsLookFor(t *testing.T) {
 		spec.Subnet = "10.6.0.0/16"
 		_, err := selection.Select(selection.Input{
 			Sources: feature.PoolSources(),
-			Pod:     &corev1.Pod{}, Namespace: &metav1.PartialObjectMetadata{}, Node: &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}},
+			Pod:     &corev1.Pod{}, Namespace: &metav1.PartialObjectMetadata{}, Node: &corev1.Node{Name: "worker"},
 			Interface: "eth0", ClusterNetwork: "kube-system/lan", EnableIPv4: true,
-			Pools: onePool{v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "rack"}, Spec: spec}},
+			Pools: onePool{v2beta1.SpiderIPPool{Name: "rack", Spec: spec}},
 		})
 		return agentapi.CNIError(err)
 	}
 	// applied applies a second SpiderMultusConfig, with the name of its NetworkAttachmentDefinition.
 	applied := func(name string) error {
 		network := func(name string) *v2beta1.SpiderMultusConfig {
-			return &v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+			return &v2beta1.SpiderMultusConfig{Namespace: "shop", Name: name}
 		}
 		second := network("second")
 		second.Annotations = map[string]string{"multus.spidernet.io/cr-name": name}

@@ -7,7 +7,6 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -40,9 +39,9 @@ func TestPodInAnotherNetworkThanItAsksForIsReported(t *testing.T) {
 		"the pod is that of a node": {"172.29.0.2", map[string]string{network: "kube-system/lan"}, true, false},
 	} {
 		a.warnIfPodInWrongNetwork(nil, &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u", Annotations: test.annotations},
-			Spec:       corev1.PodSpec{HostNetwork: test.host},
-			Status:     corev1.PodStatus{PodIP: test.addr, PodIPs: []corev1.PodIP{{IP: test.addr}}},
+			Namespace: "default", Name: "web", UID: "u", Annotations: test.annotations,
+			Spec:   corev1.PodSpec{HostNetwork: test.host},
+			Status: corev1.PodStatus{PodIP: test.addr, PodIPs: []corev1.PodIP{{IP: test.addr}}},
 		})
 		// The status of a pod that names no network may be on its way, so Multus is not the only suspect.
 		events, mayBeLate := strings.Join(recordedEvents(a), "; "), test.reported && test.annotations[pool] != ""

@@ -49,5 +49,5 @@ func setUpLoopback() error {
 			return errors.New("this network namespace is in use: unset " + isolatedVariable)
 		}
 	}
-	return netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})
+	return netlink.LinkSetUp(&netlink.Device{Name: "lo"})
 }

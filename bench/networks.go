@@ -35,7 +35,7 @@ func (n *chainNode) createClusterObjects(ctx context.Context, chart driver.Chart
 		return err
 	}
 	_, err := n.lab.Kube.CoreV1().ConfigMaps(driver.SystemNamespace).Create(ctx, &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: "kubeadm-config"},
+		Name: "kubeadm-config",
 		Data: map[string]string{
 			"ClusterConfiguration": fmt.Sprintf("networking:\n  podSubnet: %s\n  serviceSubnet: %s\n", overlaySubnet, serviceSubnet),
 		},

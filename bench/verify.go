@@ -36,7 +36,7 @@ func setLoopbackUp(path string) error {
 		return err
 	}
 	defer links.Close()
-	return links.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})
+	return links.LinkSetUp(&netlink.Device{Name: "lo"})
 }
 
 // verifyNetwork returns the pod's address on the underlay, or an error if the kernel lacks a link, an address

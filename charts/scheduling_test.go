@@ -6,7 +6,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	scheduling "k8s.io/component-helpers/scheduling/corev1"
@@ -18,7 +17,7 @@ const controlPlaneRole = "node-role.kubernetes.io/control-plane"
 
 // linuxNode returns a node that has these keys as taints. It is of the control plane if it has that taint.
 func linuxNode(name string, taints ...string) *corev1.Node {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelOSStable: "linux"}}}
+	node := &corev1.Node{Name: name, Labels: map[string]string{corev1.LabelOSStable: "linux"}}
 	for _, key := range taints {
 		node.Spec.Taints = append(node.Spec.Taints, corev1.Taint{Key: key, Effect: corev1.TaintEffectNoSchedule})
 		if key == controlPlaneRole {

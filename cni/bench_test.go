@@ -11,10 +11,8 @@ import (
 // is written and read, and so is the answer.
 func BenchmarkWire(b *testing.B) {
 	request := AddRequest{
-		Attachment: Attachment{
-			ContainerID: "53e29e1c4c1a0a3a4d1f0f0b9a4c6e8d53e29e1c4c1a0a3a4d1f0f0b9a4c6e8d", Interface: "eth0",
-			Pod: Pod{Namespace: "default", Name: "web-0", UID: "0f2a4be0-3c76-4d0f-9c27-0d5b8a0e7f11"},
-		},
+		ContainerID: "53e29e1c4c1a0a3a4d1f0f0b9a4c6e8d53e29e1c4c1a0a3a4d1f0f0b9a4c6e8d", Interface: "eth0",
+		Pod:     Pod{Namespace: "default", Name: "web-0", UID: "0f2a4be0-3c76-4d0f-9c27-0d5b8a0e7f11"},
 		Network: "lan", DefaultIPv4Pools: []string{"lan-v4"}, DefaultIPv6Pools: []string{"lan-v6"},
 	}
 	answer := AddResult{Addresses: []Address{

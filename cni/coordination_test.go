@@ -29,7 +29,7 @@ func TestCoordinationIsReadAsItWasWritten(t *testing.T) {
 		PodCIDR:         []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16")}, ServiceCIDR: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/12")},
 		DefaultRouteInterface: "net1",
 	}
-	asked := CoordinationRequest{Attachment: Attachment{ContainerID: "c", Interface: "eth0", Pod: Pod{Namespace: "default", Name: "web"}}, Mode: "auto"}
+	asked := CoordinationRequest{ContainerID: "c", Interface: "eth0", Pod: Pod{Namespace: "default", Name: "web"}, Mode: "auto"}
 	socket := listenOn(t, func(w http.ResponseWriter, r *http.Request) {
 		var q CoordinationRequest
 		body, err := io.ReadAll(r.Body)

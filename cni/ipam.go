@@ -110,7 +110,7 @@ func (c *networkConfig) allocate(ctx context.Context, args *skel.CmdArgs, podLin
 	defer cancel()
 	link := uplink.Describe(args.StdinData, args.Netns, args.IfName)
 	answer, err := addWithoutConflict(ctx, c.newAgentClient(AddPatience), AddRequest{
-		Attachment:          Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
+		ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod,
 		Network:             c.Name,
 		Plugin:              c.Type,
 		IsGateway:           link.IsGateway || link.IsDefaultGateway,

@@ -104,7 +104,7 @@ func installChartWithWebhook(t *testing.T) *loopbackRelease {
 func (r *loopbackRelease) startController(webhookAddress string, certificate admission.Certificate) {
 	r.Helper()
 	core := apitest.Must[*kubernetes.Clientset](r)(kubernetes.NewForConfig(r.config)).CoreV1()
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: certificate.Data()}
+	secret := &corev1.Secret{Name: admission.SecretName, Data: certificate.Data()}
 	apitest.Must[*corev1.Secret](r)(core.Secrets("kube-system").Update(r.Context(), secret, metav1.UpdateOptions{}))
 	files := apitest.Must[*corev1.ConfigMap](r)(core.ConfigMaps("kube-system").Get(r.Context(), "spiderpool-conf", metav1.GetOptions{}))
 	for name, text := range files.Data {
@@ -113,9 +113,8 @@ func (r *loopbackRelease) startController(webhookAddress string, certificate adm
 		}
 	}
 	settings := apitest.Must[daemon.Config](r)(daemon.LoadConfig(filepath.Join(r.dir, "conf.yml")))
-	options := manager.Options{WebhookAddress: webhookAddress, Options: daemon.Options{
-		NodeName: "control-plane", Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.dir, "history"),
-	}}
+	options := manager.Options{WebhookAddress: webhookAddress,
+		NodeName: "control-plane", Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.dir, "history")}
 	var running sync.WaitGroup
 	r.Cleanup(running.Wait)
 	running.Go(func() {

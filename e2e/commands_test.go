@@ -41,9 +41,8 @@ func TestReportHasNoPasswordThatTheKubeletQuotes(t *testing.T) {
 	s := begin(t, "report")
 	const password = "e2e-hunter2"
 	pod := s.bare("cache", template("cache", s.pool("p", "10.6.159.11"), func(t *corev1.PodTemplateSpec) {
-		t.Spec.Containers[0].ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{
-			Exec: &corev1.ExecAction{Command: []string{"/absent/redis-cli-" + password, "-a", password, "ping"}},
-		}}
+		t.Spec.Containers[0].ReadinessProbe = &corev1.Probe{PeriodSeconds: 1,
+			Exec: &corev1.ExecAction{Command: []string{"/absent/redis-cli-" + password, "-a", password, "ping"}}}
 	}))
 	s.await(patience, "an event of the kubelet has the password", func(ctx context.Context) error {
 		warnings, err := s.cluster.Warnings(ctx, pod)

@@ -114,7 +114,7 @@ func (s *scenario) applyExample(file string, replacements ...string) {
 	s.Helper()
 	manifest := strings.NewReplacer(append(replacements, "kube-system", s.namespace)...).Replace(s.readExample(file))
 	applied, err := s.cluster.Kubectl(s.ctx, manifest, "--namespace", s.namespace, "apply", "--output=name", "-f", "-")
-	for _, object := range strings.Fields(applied) {
+	for object := range strings.FieldsSeq(applied) {
 		switch kind, name, _ := strings.Cut(object, ".spiderpool.spidernet.io/"); kind {
 		case "spiderippool":
 			s.pools = append(s.pools, name)

@@ -65,7 +65,7 @@ func TestExportAndVeleroBringAddressesBack(t *testing.T) {
 	t.Log("Velero restores the pods without owners, and then the StatefulSet")
 	loseSet()
 	for _, pod := range saved {
-		restored := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod.Name, Labels: pod.Labels, Annotations: pod.Annotations}, Spec: pod.Spec}
+		restored := &corev1.Pod{Name: pod.Name, Labels: pod.Labels, Annotations: pod.Annotations, Spec: pod.Spec}
 		restored.Labels["velero.io/restore-name"], restored.Spec.NodeName, restored.Spec.Priority = "restore", "", nil
 		_, err := s.cluster.Kube.CoreV1().Pods(s.namespace).Create(s.ctx, restored, metav1.CreateOptions{})
 		s.must(err)

@@ -96,7 +96,7 @@ kind: PersistentVolumeClaim
 metadata: {name: data}
 spec: {accessModes: [ReadWriteOnce], storageClassName: "", volumeName: local-volume, resources: {requests: {storage: 1Mi}}}
 `, nodes[1]), "apply", "-f", "-"))
-	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
+	pod.Spec.Volumes = []corev1.Volume{{Name: "data", PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}
 	s.statefulSet("db", 1, pod)
 	s.must(s.kubectl("", "wait", "pod/db-0", "--for=create"))
 	s.must(s.kubectl("", "wait", "pod/db-0", "--for=condition=PodScheduled", "--timeout=1m"))

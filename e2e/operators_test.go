@@ -14,7 +14,7 @@ import (
 func TestOperatorsPodKeepsItsAddressUntilItsOwnerEnds(t *testing.T) {
 	s := begin(t, "operator", "Kubernetes' garbage collector deletes an endpoint with its owner")
 	pool := s.pool("p", "10.6.22.1-10.6.22.9")
-	owner, err := s.cluster.Kube.CoreV1().ConfigMaps(s.namespace).Create(s.ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "pg"}}, metav1.CreateOptions{})
+	owner, err := s.cluster.Kube.CoreV1().ConfigMaps(s.namespace).Create(s.ctx, &corev1.ConfigMap{Name: "pg"}, metav1.CreateOptions{})
 	s.must(err)
 	pod := template("pg", pool, annotated("holdfast.dev/keep-address", "true"), func(t *corev1.PodTemplateSpec) {
 		controller := true

@@ -87,7 +87,7 @@ func TestPodsOnTheUnderlayReachEverything(t *testing.T) {
 // is never ready.
 func probed(t *corev1.PodTemplateSpec) {
 	probe := &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/", Port: intstr.FromInt32(80)}},
+		HTTPGet:       &corev1.HTTPGetAction{Path: "/", Port: intstr.FromInt32(80)},
 		PeriodSeconds: 1, FailureThreshold: 60,
 	}
 	t.Spec.Containers[0].ReadinessProbe = probe
@@ -108,8 +108,8 @@ func (s *scenario) inside(name string, pod *corev1.Pod) place {
 func (s *scenario) service(name string, of corev1.ServiceType, policy corev1.ServiceExternalTrafficPolicy, pods map[string]string) (string, int32) {
 	s.Helper()
 	made, err := s.cluster.Kube.CoreV1().Services(s.namespace).Create(s.ctx, &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.ServiceSpec{Type: of, ExternalTrafficPolicy: policy, Selector: pods, Ports: []corev1.ServicePort{{Port: 80}}},
+		Name: name,
+		Spec: corev1.ServiceSpec{Type: of, ExternalTrafficPolicy: policy, Selector: pods, Ports: []corev1.ServicePort{{Port: 80}}},
 	}, metav1.CreateOptions{})
 	s.must(err)
 	return made.Spec.ClusterIP, made.Spec.Ports[0].NodePort

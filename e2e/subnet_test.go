@@ -137,8 +137,8 @@ func TestThirtyApplicationsThatAreAppliedAtOnceFillASubnet(t *testing.T) {
 		pods := template(fmt.Sprint("app-", i), "", from(subnet, "5"))
 		creating.Go(func() error {
 			_, err := s.cluster.Kube.AppsV1().Deployments(s.namespace).Create(s.ctx, &appsv1.Deployment{
-				ObjectMeta: metav1.ObjectMeta{Name: pods.Labels["app"]},
-				Spec:       appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{MatchLabels: pods.Labels}, Template: pods},
+				Name: pods.Labels["app"],
+				Spec: appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{MatchLabels: pods.Labels}, Template: pods},
 			}, metav1.CreateOptions{})
 			return err
 		})
@@ -178,7 +178,7 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 	s.deployment("web", 1, template("web", "", from(subnet, "+0")))
 	agent := template("agent", "", from(subnet, "+0"))
 	_, err := s.cluster.Kube.AppsV1().DaemonSets(s.namespace).Create(s.ctx, &appsv1.DaemonSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "agent"}, Spec: appsv1.DaemonSetSpec{Selector: &metav1.LabelSelector{MatchLabels: agent.Labels}, Template: agent},
+		Name: "agent", Spec: appsv1.DaemonSetSpec{Selector: &metav1.LabelSelector{MatchLabels: agent.Labels}, Template: agent},
 	}, metav1.CreateOptions{})
 	s.must(err)
 	workers := len(s.workers())

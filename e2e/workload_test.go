@@ -87,12 +87,10 @@ func defaultNetwork(t *corev1.PodTemplateSpec) { delete(t.Annotations, networkAn
 func template(app, pool string, options ...option) corev1.PodTemplateSpec {
 	second, no := int64(1), false
 	t := corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{
-			Labels: map[string]string{"app": app},
-			Annotations: map[string]string{
-				poolAnnotation:    use(pool),
-				networkAnnotation: "kube-system/macvlan-ens192",
-			},
+		Labels: map[string]string{"app": app},
+		Annotations: map[string]string{
+			poolAnnotation:    use(pool),
+			networkAnnotation: "kube-system/macvlan-ens192",
 		},
 		Spec: corev1.PodSpec{
 			TerminationGracePeriodSeconds: &second,
@@ -120,14 +118,14 @@ func (s *scenario) statefulSet(name string, replicas int32, t corev1.PodTemplate
 func (s *scenario) statefulSetWith(name string, spec appsv1.StatefulSetSpec) {
 	s.Helper()
 	spec.Selector = &metav1.LabelSelector{MatchLabels: spec.Template.Labels}
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
+	set := &appsv1.StatefulSet{Name: name, Spec: spec}
 	_, err := s.cluster.Kube.AppsV1().StatefulSets(s.namespace).Create(s.ctx, set, metav1.CreateOptions{})
 	s.must(err)
 }
 
 func (s *scenario) deployment(name string, replicas int32, t corev1.PodTemplateSpec) {
 	s.Helper()
-	d := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
+	d := &appsv1.Deployment{Name: name, Spec: appsv1.DeploymentSpec{
 		Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: t.Labels}, Template: t,
 	}}
 	_, err := s.cluster.Kube.AppsV1().Deployments(s.namespace).Create(s.ctx, d, metav1.CreateOptions{})

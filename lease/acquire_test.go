@@ -182,7 +182,7 @@ func TestDelOfWhatIsNotThereSucceeds(t *testing.T) {
 		s := a.add(w.pod("web", a), pool("p", 0, "10.0.0.0-10.0.0.15"))
 		a.del(s)
 		a.del(s)
-		a.del(sandbox{pod: pod{name: "never", uid: "never"}, id: "never"})
+		a.del(sandbox{name: "never", uid: "never", id: "never"})
 		a.del(sandbox{})
 	})
 }

@@ -121,7 +121,7 @@ func (c claimCase) claim(network string, ips ...string) {
 	c.Helper()
 	client := c.store.Kube().IPAMClaims("default")
 	claim, err := client.Create(c.Context(), &ipamclaim.IPAMClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: c.name + "." + network, Labels: map[string]string{"kubevirt.io/vm": c.name}}, Spec: ipamclaim.Spec{Network: c.name},
+		Name: c.name + "." + network, Labels: map[string]string{"kubevirt.io/vm": c.name}, Spec: ipamclaim.Spec{Network: c.name},
 	}, metav1.CreateOptions{})
 	if c.must(err); len(ips) > 0 {
 		claim.Status.IPs = ips

@@ -144,7 +144,7 @@ func (r *scene) startAllDuties() <-chan http.Handler {
 	settings, webhook := daemon.DefaultConfig(), make(chan http.Handler, 1)
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
 	o := manager.Options{
-		Options:        daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history")},
+		Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history"),
 		EndpointSlices: true, ReplacePods: true, WebhookAddress: "unused",
 	}
 	serve := func(ctx context.Context, handler http.Handler) error {
@@ -219,10 +219,10 @@ func costlyAnnotations() map[string]annotations {
 // writeCostlyObjects writes the objects that are costly by their content or their number.
 func (r *scene) writeCostlyObjects() {
 	for _, name := range []string{r.tenant, r.victim} {
-		r.did(r.kube.CoreV1().Namespaces().Create(r.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+		r.did(r.kube.CoreV1().Namespaces().Create(r.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{}))
 	}
 	r.did(r.store.Kinds().Subnets().Create(r.Context(), &v2beta1.SpiderSubnet{
-		ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: "10.100.1.0/24", IPs: v2beta1.Ranges{"10.100.1.1-10.100.1.99"}},
+		Name: "lan", Spec: v2beta1.SubnetSpec{Subnet: "10.100.1.0/24", IPs: v2beta1.Ranges{"10.100.1.1-10.100.1.99"}},
 	}, metav1.CreateOptions{}))
 	onNode := func(pod *corev1.Pod) { pod.Spec.NodeName = "one" }
 	for name, with := range costlyAnnotations() {

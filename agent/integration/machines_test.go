@@ -82,8 +82,8 @@ func (n nic) podInterface() string {
 // network is [scene.vlan] with a NetworkAttachmentDefinition.
 func (g *guest) network(name string, id byte) vlan {
 	g.did(g.store.Kube().Networks(g.victim).Create(g.Context(), &nadv1.NetworkAttachmentDefinition{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q,"allowPersistentIPs":true}`, name)},
+		Name: name,
+		Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q,"allowPersistentIPs":true}`, name)},
 	}, metav1.CreateOptions{}))
 	return g.vlan(name, id)
 }
@@ -116,10 +116,9 @@ func (g *guest) defineAs(networks, interfaces string) {
 func (g *guest) generateClaim(name string, in vlan, addrs ...netip.Addr) {
 	g.Helper()
 	client := g.store.Kube().IPAMClaims(g.victim)
-	claim, err := client.Create(g.Context(), &ipamclaim.IPAMClaim{Spec: ipamclaim.Spec{Network: in.name}, ObjectMeta: metav1.ObjectMeta{
+	claim, err := client.Create(g.Context(), &ipamclaim.IPAMClaim{Spec: ipamclaim.Spec{Network: in.name},
 		Name: name, Labels: map[string]string{"kubevirt.io/vm": g.name}, Finalizers: []string{"kubevirt.io/persistent-ipam"},
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachine", Name: g.name, UID: g.uid, Controller: new(true)}},
-	}}, metav1.CreateOptions{})
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachine", Name: g.name, UID: g.uid, Controller: new(true)}}}, metav1.CreateOptions{})
 	g.must(err)
 	for _, addr := range addrs {
 		claim.Status.IPs = []string{addr.String() + "/24"}

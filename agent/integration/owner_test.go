@@ -67,7 +67,7 @@ func (r *roles) keepsNames(t *testing.T, one, two *roleAgent) {
 	r.ends(t, two, last)
 	r.hasEndpoint(t, "pets-3", "")
 
-	operator, err := r.kube.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "cluster-pg"}}, metav1.CreateOptions{})
+	operator, err := r.kube.CoreV1().ConfigMaps("default").Create(t.Context(), &corev1.ConfigMap{Name: "cluster-pg"}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -178,7 +178,7 @@ func (r *roles) start(t *testing.T, o roleOptions) *roleAgent {
 	if isController {
 		account = apitest.ControllerAccount
 	}
-	a := &roleAgent{options: o, log: &lines{}, Client: cni.Client{Socket: o.Socket, Patience: 20 * time.Second}}
+	a := &roleAgent{options: o, log: &lines{}, Socket: o.Socket, Patience: 20 * time.Second}
 	config := apitest.As(t, r.config, account)
 	if !isController {
 		node, err := r.kube.CoreV1().Nodes().Get(t.Context(), o.NodeName, metav1.GetOptions{})
@@ -213,7 +213,7 @@ func (r *roles) start(t *testing.T, o roleOptions) *roleAgent {
 // node creates a Node and starts its agent.
 func (r *roles) node(t *testing.T, name string) *roleAgent {
 	t.Helper()
-	if _, err := r.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
+	if _, err := r.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	var options roleOptions
@@ -239,7 +239,7 @@ func (r *roles) pool(t *testing.T, name, subnet string) {
 	t.Helper()
 	first := netip.MustParsePrefix(subnet).Addr().Next()
 	_, err := r.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: v2beta1.Ranges{first.String() + "-" + first.Next().Next().Next().String()}},
+		Name: name, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: v2beta1.Ranges{first.String() + "-" + first.Next().Next().Next().String()}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -279,8 +279,8 @@ func (r *roles) pod(t *testing.T, on *roleAgent, name, pool string, sticky bool)
 func (a *roleAgent) podOf(name string, sticky bool) *corev1.Pod {
 	controller := true
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.PodSpec{NodeName: a.options.NodeName, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}, RestartPolicy: corev1.RestartPolicyNever},
+		Name: name,
+		Spec: corev1.PodSpec{NodeName: a.options.NodeName, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}, RestartPolicy: corev1.RestartPolicyNever},
 	}
 	if set, _, ok := identity.SplitStatefulSetPodName(name); ok && sticky {
 		pod.OwnerReferences = []metav1.OwnerReference{{
@@ -381,7 +381,7 @@ func (r *roles) finishes(t *testing.T, name string) {
 func (r *roles) moves(t *testing.T, from, to *roleAgent, pool string) {
 	t.Helper()
 	replicas, labels := int32(1), map[string]string{"app": "web"}
-	_, err := r.kube.AppsV1().StatefulSets("default").Create(t.Context(), &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: appsv1.StatefulSetSpec{
+	_, err := r.kube.AppsV1().StatefulSets("default").Create(t.Context(), &appsv1.StatefulSet{Name: "web", Spec: appsv1.StatefulSetSpec{
 		Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}}},
 	}}, metav1.CreateOptions{})
@@ -461,7 +461,7 @@ func (r *roles) answersReviews(t *testing.T, controller *roleAgent) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: c.Data()}
+	secret := &corev1.Secret{Name: admission.SecretName, Data: c.Data()}
 	if _, err := r.kube.CoreV1().Secrets("kube-system").Create(t.Context(), secret, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -508,14 +508,14 @@ func (r *roles) abandon(t *testing.T) {
 	for i, owner := range []string{"apps/v1 ReplicaSet", "apps/v1 Deployment", "apps/v1 DaemonSet", "apps/v1 StatefulSet", "batch/v1 Job", "batch/v1 CronJob"} {
 		version, kind, _ := strings.Cut(owner, " ")
 		pod, err := r.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "of-" + strings.ToLower(kind), OwnerReferences: []metav1.OwnerReference{{APIVersion: version, Kind: kind, Name: "gone", UID: types.UID(kind), Controller: &controls}}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+			Name: "of-" + strings.ToLower(kind), OwnerReferences: []metav1.OwnerReference{{APIVersion: version, Kind: kind, Name: "gone", UID: types.UID(kind), Controller: &controls}},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, err = r.kinds.Endpoints("default").Create(t.Context(), &v2beta1.SpiderEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Name: pod.Name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}}},
+			Name: pod.Name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}},
 			Status: v2beta1.EndpointStatus{OwnerControllerType: kind, OwnerControllerName: "gone", Current: v2beta1.EndpointPod{
 				UID: string(pod.UID), Node: "none", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: fmt.Sprintf("10.10.0.%d/16", i+1), IPv4Pool: "abandoned"}},
 			}},

@@ -118,11 +118,11 @@ func newScene(t *testing.T, server *rest.Config) *scene {
 	r.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))
 	r.store = apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	for _, name := range []string{r.tenant, r.victim} {
-		r.did(r.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+		r.did(r.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{}))
 	}
 	settings := daemon.DefaultConfig()
 	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
-	o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
+	o := manager.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}
 	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
 		return manager.Run(ctx, apitest.As(t, server, apitest.ControllerAccount), o, settings, log)
 	})
@@ -169,7 +169,7 @@ type sceneNode struct {
 // node creates a Node, with a number if one is given, and starts its agent.
 func (r *scene) node(name string, number ...int) *sceneNode {
 	r.Helper()
-	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"role": "worker"}}}
+	object := &corev1.Node{Name: name, Labels: map[string]string{"role": "worker"}}
 	for _, n := range number {
 		object.Labels[v2beta1.LabelNodeNumber] = fmt.Sprint(n)
 	}
@@ -231,7 +231,7 @@ func (r *scene) catchUp(on *sceneNode) {
 // createPool creates a pool, waits for its survey, and returns its name.
 func (r *scene) createPool(name string, spec v2beta1.IPPoolSpec) string {
 	r.Helper()
-	r.did(r.store.Kinds().IPPools().Create(r.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}, metav1.CreateOptions{}))
+	r.did(r.store.Kinds().IPPools().Create(r.Context(), &v2beta1.SpiderIPPool{Name: name, Spec: spec}, metav1.CreateOptions{}))
 	r.surveyed(name)
 	return name
 }
@@ -272,7 +272,7 @@ func (r *scene) patchPool(name string, kind types.PatchType, patch string) {
 func (r *scene) set(namespace, name string, replicas int32) {
 	r.Helper()
 	labels := map[string]string{"app": name}
-	r.did(r.kube.AppsV1().StatefulSets(namespace).Create(r.Context(), &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.StatefulSetSpec{
+	r.did(r.kube.AppsV1().StatefulSets(namespace).Create(r.Context(), &appsv1.StatefulSet{Name: name, Spec: appsv1.StatefulSetSpec{
 		Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}}},
 	}}, metav1.CreateOptions{}))
@@ -303,7 +303,7 @@ type annotations = map[string]string
 // pod creates a pod. With nil it is on no node.
 func (r *scene) pod(on *sceneNode, namespace, name string, with annotations, change ...func(*corev1.Pod)) *corev1.Pod {
 	r.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: with}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}}}
+	pod := &corev1.Pod{Name: name, Annotations: with, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "nginx"}}}}
 	if on != nil {
 		pod.Spec.NodeName = on.object.Name
 	}
@@ -373,7 +373,7 @@ func (r *scene) ends(on *sceneNode, pod *corev1.Pod, interfaces ...string) {
 func (r *scene) claim(namespace, name, network string, addr netip.Addr) {
 	r.Helper()
 	client := r.store.Kube().IPAMClaims(namespace)
-	claim, err := client.Create(r.Context(), &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: ipamclaim.Spec{Network: network}}, metav1.CreateOptions{})
+	claim, err := client.Create(r.Context(), &ipamclaim.IPAMClaim{Name: name, Spec: ipamclaim.Spec{Network: network}}, metav1.CreateOptions{})
 	r.must(err)
 	claim.Status.IPs = []string{addr.String() + "/24"}
 	r.did(client.UpdateStatus(r.Context(), claim, metav1.UpdateOptions{}))

@@ -101,7 +101,7 @@ func telling(prefix string, addrs ...netip.Addr) annotations {
 func (r *scene) adoptedPool() {
 	annotated, claimed, own := r.addr(0, 1), r.addr(0, 2), r.addr(0, 3)
 	r.runs(r.pod(r.node("one"), r.tenant, "forged", telling("net", annotated)), r.ofAnotherIPAM())
-	web := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: r.victim, Name: "web"}}
+	web := &subnetdemand.Workload{APIVersion: "apps/v1", Kind: "Deployment", Namespace: r.victim, Name: "web"}
 	pool := subnetdemand.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.NamespaceName = "adopted", nil
 	pool.Spec.Subnet, pool.Spec.IPs = r.addr(0, 0).String()+"/24", v2beta1.Ranges{annotated.String() + "-" + own.String()}

@@ -155,7 +155,7 @@ func (h *sim) addNode(name string) *simNode {
 // register creates the Node object, as a kubelet does.
 func (h *sim) register(n *simNode) {
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels(), CreationTimestamp: metav1.NewTime(time.Now())},
+		Name: n.name, Labels: n.labels(), CreationTimestamp: metav1.NewTime(time.Now()),
 		Status: corev1.NodeStatus{
 			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 			Addresses: []corev1.NodeAddress{
@@ -232,8 +232,8 @@ func (h *sim) boot(n *simNode) {
 // newAgent makes an agent as its program does, with the clock and the clients of the simulation.
 func (h *sim) newAgent(n *simNode, a *simAgent, now func() time.Time) *agent.Agent {
 	d := &daemon.Daemon{
-		Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
-		Log:     h.followAssignments(n, a), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
+		NodeName: n.name, Namespace: "kube-system",
+		Log: h.followAssignments(n, a), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
 		History: restore.New(n.memory, func(m restore.State) error { n.memory = m; return nil }),
 		Metrics: &metrics.Program{Registry: prometheus.NewRegistry()},
 	}

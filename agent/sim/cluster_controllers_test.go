@@ -16,7 +16,6 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
@@ -75,7 +74,7 @@ func (h *sim) startController(c *simController) {
 		WrapTransport: func(unused http.RoundTripper) http.RoundTripper { c.transport.Store(&unused); return p },
 	}
 	options := manager.Options{
-		Options:        daemon.Options{Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name)},
+		Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name),
 		EndpointSlices: true, ReplacePods: true, WebhookAddress: "memory",
 	}
 	h.logf("%s starts", p.name)

@@ -124,10 +124,8 @@ func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 		return nicRequest(p, n)
 	}
 	q := &cni.AddRequest{
-		Attachment: cni.Attachment{
-			ContainerID: container, Interface: ifname,
-			Pod: cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
-		},
+		ContainerID: container, Interface: ifname,
+		Pod:     cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
 		Network: n.name, Plugin: h.plugins[n.name], Link: n.link, Ranges: h.ranges, Chosen: h.ranges.Static(),
 	}
 	if q.DefaultIPv4Pools, q.DefaultIPv6Pools = p.pools(ifname); !p.named && h.random.IntN(2) == 0 {

@@ -43,8 +43,8 @@ func (h *sim) addStranger(namespace string, addr netip.Addr, onFurtherInterface 
 	}
 	s := &simStranger{namespace: namespace, name: fmt.Sprint("old-", len(h.strangers)), addr: addr}
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
-		Spec:       corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
+		Namespace: s.namespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now()),
+		Spec: corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
 		Status: corev1.PodStatus{
 			Phase: corev1.PodRunning, PodIP: s.addr.String(), PodIPs: []corev1.PodIP{{IP: s.addr.String()}},
 		},
@@ -80,7 +80,7 @@ func (h *sim) runWebFromBefore(networks simTemplate) {
 	h.create(p)
 	h.runFromBefore(p, n, netip.MustParseAddr("10.0.0.12"), netip.MustParseAddr("10.0.0.18"))
 	endpoint := &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: p.name, Finalizers: []string{v2beta1.Finalizer}},
+		Namespace: simNamespace, Name: p.name, Finalizers: []string{v2beta1.Finalizer},
 		Status: v2beta1.EndpointStatus{
 			Current:             v2beta1.EndpointPod{UID: p.uid, Node: n.name},
 			OwnerControllerType: "StatefulSet", OwnerControllerName: p.set.name,

@@ -173,9 +173,9 @@ func (h *sim) create(p *simPod) {
 	p.namespace, p.number, p.doubled = cmp.Or(p.namespace, simNamespace), len(h.every), map[netip.Addr]bool{}
 	p.ranWith = map[netip.Addr]bool{}
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations("")},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
-		Status:     corev1.PodStatus{Phase: corev1.PodPending},
+		Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations(""),
+		Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
+		Status: corev1.PodStatus{Phase: corev1.PodPending},
 	}
 	switch {
 	case p.set != nil:

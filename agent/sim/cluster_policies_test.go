@@ -6,7 +6,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
@@ -62,10 +61,9 @@ func (h *sim) foundRestoreID() {
 	if h.seed%2 == 0 {
 		return
 	}
-	h.api.Put("leases", &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
+	h.api.Put("leases", &coordinationv1.Lease{
 		Namespace: policytest.Namespace, Name: restore.ElectionLeaseName,
-		Annotations: map[string]string{restore.HistoryAnnotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
-	}})
+		Annotations: map[string]string{restore.HistoryAnnotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`}})
 }
 
 // judgeByPolicies returns the refusal of an agent's write. The run fails if that write has to be allowed.

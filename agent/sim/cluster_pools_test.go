@@ -4,8 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
@@ -80,7 +78,7 @@ func (h *sim) putSpec(name string, spec v2beta1.IPPoolSpec) {
 	pool := h.pool(name).DeepCopy()
 	if pool == nil || pool.DeletionTimestamp != nil {
 		h.api.Remove("spiderippools", name)
-		pool = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		pool = &v2beta1.SpiderIPPool{Name: name}
 	}
 	pool.Spec, pool.Annotations = spec, h.marksOf(name)
 	h.apply("spiderippools", pool)

@@ -9,7 +9,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
@@ -40,8 +39,8 @@ type simSet struct {
 func (h *sim) scale(s *simSet, start, replicas int32) {
 	h.logf("StatefulSet %s wants %d from %d", s.name, replicas, start)
 	set := &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: s.name, Annotations: s.annotations()},
-		Spec:       appsv1.StatefulSetSpec{Replicas: &replicas, Ordinals: &appsv1.StatefulSetOrdinals{Start: start}},
+		Namespace: simNamespace, Name: s.name, Annotations: s.annotations(),
+		Spec: appsv1.StatefulSetSpec{Replicas: &replicas, Ordinals: &appsv1.StatefulSetOrdinals{Start: start}},
 	}
 	if s.namesSubnet {
 		set.Spec.Template.Annotations = subnetAnnotations(s.template)

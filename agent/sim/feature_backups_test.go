@@ -63,7 +63,7 @@ func (h *sim) export(namespace, name, kind, ifname string, n simNetwork, addr ne
 		pool = "auto4-of-another-cluster"
 	}
 	h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
+		Namespace: namespace, Name: name,
 		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{OwnerKind: kind, IPs: []v2beta1.EndpointInterface{
 			{Interface: ifname, IPv4: netip.PrefixFrom(addr, netip.MustParsePrefix(n.subnet).Bits()).String(), IPv4Pool: pool, Network: n.name},
 		}}},
@@ -76,7 +76,7 @@ func (h *sim) replaceWithExport(e *v2beta1.SpiderEndpoint) {
 	h.logf("the status of endpoint %s is erased", e.Name)
 	h.count("status of an endpoint erased")
 	h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Name, UID: e.UID}, Spec: &v2beta1.EndpointSpec{Requested: e.Spec.Backup},
+		Namespace: e.Namespace, Name: e.Name, UID: e.UID, Spec: &v2beta1.EndpointSpec{Requested: e.Spec.Backup},
 	})
 }
 

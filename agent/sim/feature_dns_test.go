@@ -11,7 +11,6 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -54,9 +53,9 @@ func (h *sim) controlSlices() {
 	}
 	for _, namespace := range simNamespaces() {
 		slice := &discoveryv1.EndpointSlice{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "all-1", UID: types.UID("slice-" + namespace), Labels: map[string]string{
+			Namespace: namespace, Name: "all-1", UID: types.UID("slice-" + namespace), Labels: map[string]string{
 				discoveryv1.LabelServiceName: "all", discoveryv1.LabelManagedBy: "endpointslice-controller.k8s.io",
-			}},
+			},
 			AddressType: discoveryv1.AddressTypeIPv4, Ports: []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(80)), Protocol: new(corev1.ProtocolTCP)}},
 		}
 		for _, pod := range memapi.All[*corev1.Pod](h.api, "pods") {

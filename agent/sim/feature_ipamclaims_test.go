@@ -102,8 +102,8 @@ func (h *sim) generateClaim(m *simMachine, addrs ...netip.Addr) {
 func (h *sim) foundAttachments() {
 	for _, n := range []simNetwork{simNet(), simStorage()} {
 		h.api.Put("network-attachment-definitions", &nadv1.NetworkAttachmentDefinition{
-			ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: n.name},
-			Spec:       nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q}`, n.name)},
+			Namespace: simNamespace, Name: n.name,
+			Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q}`, n.name)},
 		})
 	}
 }
@@ -113,7 +113,7 @@ func (h *sim) putClaim(namespace, name string, addrs ...netip.Addr) {
 }
 
 func (h *sim) newClaim(namespace, name string, addrs []netip.Addr) *ipamclaim.IPAMClaim {
-	claim := &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: ipamclaim.Spec{Network: simNet().name}}
+	claim := &ipamclaim.IPAMClaim{Namespace: namespace, Name: name, Spec: ipamclaim.Spec{Network: simNet().name}}
 	for _, addr := range addrs {
 		claim.Status.IPs = append(claim.Status.IPs, addr.String()+"/16")
 	}

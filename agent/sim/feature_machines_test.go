@@ -129,7 +129,7 @@ func (h *sim) startMachine(m *simMachine) {
 		return
 	}
 	h.count("machine started")
-	h.api.Put(simInstances, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
+	h.api.Put(simInstances, &metav1.PartialObjectMetadata{Namespace: simNamespace, Name: m.name})
 	if m.torn {
 		m.torn, h.rehomed[m.name] = false, true
 	}

@@ -82,7 +82,7 @@ func (h *sim) addressIn(n simNetwork) netip.Addr {
 // foundNetworks makes the namespaces, and the pools of all networks but [simNet].
 func (h *sim) foundNetworks() {
 	for _, name := range append(simNamespaces(), "victim") {
-		namespace := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": name}}}
+		namespace := &metav1.PartialObjectMetadata{Name: name, Labels: map[string]string{"team": name}}
 		if h.plays.group && name == simNamespace {
 			namespace.Annotations = map[string]string{admission.NetworkGroupAnnotationKeys()[1]: "group"}
 		}

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -103,7 +102,7 @@ func simNICOf(n simNetwork) string {
 // nicRequest returns the ADD that DRANET's request for a NIC stands for.
 func nicRequest(p *simPod, n simNetwork) *cni.AddRequest {
 	var r dranet.ProfileRequest
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}}
+	pod := &corev1.Pod{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}
 	if err := json.Unmarshal([]byte(apitest.PCIDevice(n.link[len(n.link)-1]).GetRequest(pod, n.pool4)), &r); err != nil {
 		panic(err)
 	}

@@ -89,7 +89,7 @@ func TestScenarioOfRouters(t *testing.T) {
 			h.expect(len(lessee.Free()) > 0, "the node has spare addresses")
 			spare := slices.MinFunc(lessee.Free(), netip.Addr.Compare)
 			h.nameRouter(simStorage().subnet, spare)
-			for _, name := range strings.Fields("b c d e f g h i") {
+			for name := range strings.FieldsSeq("b c d e f g h i") {
 				p := h.createPod(simNamespace, name, inStorage)
 				h.runOn("a", p)
 				h.expect(!p.uses(spare), "no pod gets the gateway")

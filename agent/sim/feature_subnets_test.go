@@ -58,7 +58,7 @@ func (h *sim) foundSubnet() {
 	if h.faults[simStrangerInSubnet] > 2 {
 		spec.MaxIPsPerNamespace = new(int64(2))
 	}
-	h.apply("spidersubnets", &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: simSubnet}, Spec: spec})
+	h.apply("spidersubnets", &v2beta1.SpiderSubnet{Name: simSubnet, Spec: spec})
 	h.putSpec("written", v2beta1.IPPoolSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.0.11-10.6.0.12"}})
 	h.subnets = &simSubnets{plannedAt: map[memapi.Object]uint64{}, answeredAt: map[simUse]uint64{}, deployments: []*simDeployment{
 		{namespace: simNamespace, name: "api"}, {namespace: simShop, name: "api"}, {namespace: simTenant, name: "api", size: "2000000000"},
@@ -136,7 +136,7 @@ func (h *sim) podsOfDeployment(d *simDeployment) (pods []*simPod, updated int32)
 func (h *sim) putDeployment(d *simDeployment) {
 	pods, updated := h.podsOfDeployment(d)
 	object := &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Namespace: d.namespace, Name: d.name},
+		Namespace: d.namespace, Name: d.name,
 		Spec: appsv1.DeploymentSpec{
 			Replicas: new(d.replicas), Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: d.annotations()}},
 			Strategy: appsv1.DeploymentStrategy{RollingUpdate: &appsv1.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt32(1)), MaxUnavailable: new(intstr.FromInt32(0))}},
@@ -240,7 +240,7 @@ func (h *sim) hoardPools() {
 
 // createJob creates a Job that asks for one address. It has no pods.
 func (h *sim) createJob(name string) {
-	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: name}}
+	job := &batchv1.Job{Namespace: simShop, Name: name}
 	job.Spec.Template.Annotations = subnetAnnotations(simTemplate{simFirst: simApps()})
 	job.Spec.Template.Annotations[application.SizeAnnotation] = "1"
 	if len(memapi.All[*batchv1.Job](h.api, "jobs")) == 0 {

@@ -196,8 +196,8 @@ func (h *sim) decoy() {
 	}
 	h.created++
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: simTenant, Name: fmt.Sprintf("decoy-%d", h.created), CreationTimestamp: metav1.NewTime(time.Now())},
-		Spec:       corev1.PodSpec{NodeName: oneOf(h, "", "a", "b", "c"), Containers: []corev1.Container{{Name: "c"}}},
+		Namespace: simTenant, Name: fmt.Sprintf("decoy-%d", h.created), CreationTimestamp: metav1.NewTime(time.Now()),
+		Spec: corev1.PodSpec{NodeName: oneOf(h, "", "a", "b", "c"), Containers: []corev1.Container{{Name: "c"}}},
 	}
 	h.forge(pod)
 	h.forge(pod)

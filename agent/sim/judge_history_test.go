@@ -41,10 +41,9 @@ func (l assignmentLog) Handle(ctx context.Context, r slog.Record) error {
 		v[a.Key] = a.Value.String()
 	}
 	if v["event"] != "" {
-		l.add(assignmentLine{event: assignment.Event(v["event"]), Record: assignment.Record{
+		l.add(assignmentLine{event: assignment.Event(v["event"]),
 			Address: netip.MustParseAddr(v["address"]), Pool: v["pool"], Namespace: v["namespace"], Pod: v["pod"], PodUID: v["podUID"],
-			Owner: v["owner"], Interface: v["interface"], Node: v["node"], Reason: assignment.Reason(v["reason"]),
-		}})
+			Owner: v["owner"], Interface: v["interface"], Node: v["node"], Reason: assignment.Reason(v["reason"])})
 	}
 	return l.Handler.Handle(ctx, r)
 }

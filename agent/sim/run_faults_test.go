@@ -256,7 +256,7 @@ func (h *sim) endPod(p *simPod) {
 		return
 	}
 	h.kill(p)
-	for i := len(h.dels) - 1; i >= 0; i-- {
+	for i := range slices.Backward(h.dels) {
 		h.deliver(i)
 	}
 	h.drain()

@@ -220,7 +220,7 @@ type simOp struct {
 // newSim returns a run without a cluster.
 func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	h := &sim{
-		simWorld: &simWorld{director: &simDirector{}, api: memapi.New(clients.schemas), simRecord: simRecord{began: time.Now(), faults: map[string]int{}}},
+		simWorld: &simWorld{director: &simDirector{}, api: memapi.New(clients.schemas), began: time.Now(), faults: map[string]int{}},
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(),
 		pods:   map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},

@@ -113,10 +113,8 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.bind(p, h.nodeNamed("a"))
 			lost := simStatic(3)
 			h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
-				ObjectMeta: metav1.ObjectMeta{
-					Namespace: simNamespace, Name: p.name,
-					OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: p.name, UID: types.UID(p.uid)}},
-				},
+				Namespace: simNamespace, Name: p.name,
+				OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: p.name, UID: types.UID(p.uid)}},
 				Status: v2beta1.EndpointStatus{OwnerControllerType: "Pod", OwnerControllerName: p.name, Current: v2beta1.EndpointPod{
 					UID: p.uid, Node: "a", IPs: []v2beta1.EndpointInterface{{Interface: simFirst, IPv4: lost.String() + "/16", IPv4Pool: "four"}},
 				}},
@@ -163,8 +161,8 @@ func TestScenarioOfCandidates(t *testing.T) {
 			h.lookAfter(h.pods["web-0"])
 			h.drain()
 			h.api.Put("spiderippools", &v2beta1.SpiderIPPool{
-				ObjectMeta: metav1.ObjectMeta{Name: "closed"},
-				Spec:       v2beta1.IPPoolSpec{Subnet: simStorage().subnet, IPs: []string{outside.String()}, NamespaceName: []string{simShop}},
+				Name: "closed",
+				Spec: v2beta1.IPPoolSpec{Subnet: simStorage().subnet, IPs: []string{outside.String()}, NamespaceName: []string{simShop}},
 			})
 			h.round()
 			h.expect(meta.IsStatusConditionTrue(h.pool("closed").Status.Conditions, v2beta1.ConditionSurveyed), "the pool is surveyed")

@@ -196,11 +196,11 @@ func TestScenario(t *testing.T) {
 		}},
 		"ManualRunUsesThePoolOfItsCronJob": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			asks := subnetAnnotations(simTemplate{simFirst: simApps()})
-			cron := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: "dump"}}
+			cron := &batchv1.CronJob{Namespace: simShop, Name: "dump"}
 			cron.Spec.JobTemplate.Spec.Template.Annotations = asks
 			h.api.Put("cronjobs", cron)
-			h.api.Put("jobs", &batchv1.Job{Spec: cron.Spec.JobTemplate.Spec, ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: "manual",
-				OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "CronJob", Name: "dump", UID: "cron", Controller: new(true)}}}})
+			h.api.Put("jobs", &batchv1.Job{Spec: cron.Spec.JobTemplate.Spec, Namespace: simShop, Name: "manual",
+				OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "CronJob", Name: "dump", UID: "cron", Controller: new(true)}}})
 			p := h.createPod(simShop, "dump-run", simTemplate{simFirst: simApps()})
 			h.update(p, func(pod *corev1.Pod) {
 				maps.Copy(pod.Annotations, asks)

@@ -40,8 +40,8 @@ func Open(server *apitest.Server) (*Cluster, error) {
 // CreateNode creates a Node that is ready, and returns its UID.
 func (c *Cluster) CreateNode(ctx context.Context, name string) (uid string, err error) {
 	made, err := c.Kube.CoreV1().Nodes().Create(ctx, &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
+		Name:   name,
+		Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", name, err)
@@ -62,8 +62,8 @@ func (c *Cluster) CreatePod(ctx context.Context, p Pod) (uid string, err error) 
 		return rand.Text(), nil
 	}
 	object := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Annotations: maps.Clone(p.Annotations)},
-		Spec:       podSpec(),
+		Name: p.Name, Annotations: maps.Clone(p.Annotations),
+		Spec: podSpec(),
 	}
 	object.Spec.NodeName = p.Node
 	if p.Pools != "" {
@@ -125,7 +125,7 @@ func (c *Cluster) deletePod(ctx context.Context, name string, options metav1.Del
 func (c *Cluster) CreateSet(ctx context.Context, name string, replicas int) (uid string, err error) {
 	n, labels := int32(replicas), map[string]string{"app": name}
 	made, err := c.Kube.AppsV1().StatefulSets(Namespace).Create(ctx, &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: &n, Selector: &metav1.LabelSelector{MatchLabels: labels},
 			PodManagementPolicy: appsv1.ParallelPodManagement,

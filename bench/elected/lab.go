@@ -51,7 +51,7 @@ func (l *lab) open(ctx context.Context) (err error) {
 	certificate, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.WebhookDNSName(driver.SystemNamespace), "127.0.0.1")
 	l.authority = certificate.Authorities
 	return errors.Join(err,
-		create(ctx, l.Kube.CoreV1().Secrets(driver.SystemNamespace), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: certificate.Data()}),
+		create(ctx, l.Kube.CoreV1().Secrets(driver.SystemNamespace), &corev1.Secret{Name: admission.SecretName, Data: certificate.Data()}),
 		l.rendered.WriteSettings(l.dir), l.installNetworks(ctx),
 		apitest.WriteKubeconfig(l.server.Config(), filepath.Join(l.dir, "kubeconfig"), "", rest.ImpersonationConfig{}))
 }

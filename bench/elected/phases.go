@@ -34,7 +34,7 @@ type measurement struct {
 
 // measure runs all phases in a new cluster with so many pods.
 func measure(ctx context.Context, o *options, dir string, pods int) (figures, error) {
-	m := &measurement{lab: lab{options: o, dir: dir}, figures: figures{pods: pods}}
+	m := &measurement{options: o, dir: dir, pods: pods}
 	defer m.close()
 	for _, phase := range []struct {
 		name string
@@ -213,7 +213,7 @@ func (m *measurement) scaleDowns(ctx context.Context) error {
 
 // replacePods creates a pod in each namespace that has missed the webhook, and has landed in no rack of its pool.
 func (m *measurement) replacePods(ctx context.Context) error {
-	stray := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "stray"}}
+	stray := &corev1.Node{Name: "stray"}
 	if err := create(ctx, m.Kube.CoreV1().Nodes(), stray); err != nil {
 		return err
 	}

@@ -73,8 +73,8 @@ func rackSubnet(rack int) string { return fmt.Sprintf("10.%d.0.0/16", rack) }
 // createSubnet creates the SpiderSubnet of a rack.
 func (l *lab) createSubnet(ctx context.Context, rack int) error {
 	_, err := l.Kinds.Subnets().Create(ctx, &v2beta1.SpiderSubnet{
-		ObjectMeta: metav1.ObjectMeta{Name: rackName(rack)},
-		Spec:       v2beta1.SubnetSpec{Subnet: rackSubnet(rack), IPs: v2beta1.Ranges{fmt.Sprintf("10.%d.1.0-10.%[1]d.199.255", rack)}},
+		Name: rackName(rack),
+		Spec: v2beta1.SubnetSpec{Subnet: rackSubnet(rack), IPs: v2beta1.Ranges{fmt.Sprintf("10.%d.1.0-10.%[1]d.199.255", rack)}},
 	}, metav1.CreateOptions{})
 	return err
 }
@@ -82,7 +82,7 @@ func (l *lab) createSubnet(ctx context.Context, rack int) error {
 // poolInRack returns a pool for the nodes of a rack, with the defaults that the webhook would add. Only the last
 // phase calls the webhook.
 func poolInRack(name string, rack int, first, last netip.Addr) *v2beta1.SpiderIPPool {
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+	pool := &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{
 		IPVersion: new(int64(4)), Subnet: rackSubnet(rack), IPs: v2beta1.Ranges{fmt.Sprintf("%s-%s", first, last)},
 		NodeAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{rackLabel: rackName(rack)}},
 	}}
@@ -92,16 +92,16 @@ func poolInRack(name string, rack int, first, last netip.Addr) *v2beta1.SpiderIP
 
 // create makes what the tenant and its administrator apply, and the nodes.
 func (t *tenant) create(ctx context.Context, l *lab, bulk *loader) error {
-	network := &v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Name: networkName}}
+	network := &v2beta1.SpiderMultusConfig{Name: networkName}
 	spec := fmt.Appendf(nil, `{"cniType": "macvlan", "macvlan": {"master": ["eth1"], "ippools": {"ipv4": [%q]}}}`, t.name())
 	err := errors.Join(json.Unmarshal(spec, &network.Spec),
-		create(ctx, l.Kube.CoreV1().Namespaces(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: t.name()}}),
+		create(ctx, l.Kube.CoreV1().Namespaces(), &corev1.Namespace{Name: t.name()}),
 		create(ctx, l.Kinds.IPPools(), poolInRack(t.name(), t.rack(), t.firstAddress(), t.lastAddress())),
 		create(ctx, l.Kinds.MultusConfigs(t.name()), network))
 	for i := range nodesPerTenant {
 		node := &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("node-", t.number*nodesPerTenant+i), Labels: map[string]string{rackLabel: rackName(t.rack())}},
-			Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
+			Name: fmt.Sprint("node-", t.number*nodesPerTenant+i), Labels: map[string]string{rackLabel: rackName(t.rack())},
+			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
 		}
 		bulk.add("minions", corev1.SchemeGroupVersion.WithKind("Node"), node)
 		t.nodes = append(t.nodes, lease.Node{Name: node.Name, UID: string(node.UID)})
@@ -117,8 +117,8 @@ func (t *tenant) create(ctx context.Context, l *lab, bulk *loader) error {
 
 func newTemplate(name string) corev1.PodTemplateSpec {
 	return corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": name}, Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networkName}},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		Labels: map[string]string{"app": name}, Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networkName},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}
 }
 

@@ -66,7 +66,7 @@ func labelledBlock(n int) *v1alpha1.IPBlock {
 	b, _ := lease.NewBlock(lease.BlockOf(netip.AddrFrom4([4]byte{10, byte(n >> 8), byte(n), 0})))
 	b.Hold(b.Addr(1), lease.Identity{Namespace: "default", Pod: fmt.Sprint("web-", n), Interface: "eth0"})
 	labels := map[string]string{fmt.Sprint("pin.holdfast.dev/web-", n): ""}
-	return &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels}, Spec: ipblock.Encode(&b)}
+	return &v1alpha1.IPBlock{Name: b.Name(), Labels: labels, Spec: ipblock.Encode(&b)}
 }
 
 func measureAll(ctx context.Context, server *apitest.Server, api *cluster.Client, blocks int) error {

@@ -84,7 +84,7 @@ func (l *lab) agentDir() string { return filepath.Join(l.dir, "a") }
 // furnish makes the objects that are there before the agents.
 func (l *lab) furnish(ctx context.Context, agents int) error {
 	_, err := l.Kube.RbacV1().ClusterRoleBindings().Create(ctx, &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: agentAccount},
+		Name: agentAccount,
 		// Permissions cost each run the same.
 		RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "cluster-admin"},
 		Subjects: []rbacv1.Subject{

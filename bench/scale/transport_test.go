@@ -92,7 +92,7 @@ func server(t *testing.T) (config *rest.Config, connections func() int) {
 	s.EnableHTTP2 = true
 	s.StartTLS()
 	t.Cleanup(s.Close)
-	return &rest.Config{Host: s.URL, TLSClientConfig: rest.TLSClientConfig{Insecure: true}}, func() int {
+	return &rest.Config{Host: s.URL, Insecure: true}, func() int {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen)

@@ -79,7 +79,7 @@ func newLinkNode(t *testing.T, linkDetection bool, commands ...string) linkNode 
 // ip runs commands of ip, or several of them that semicolons separate.
 func (n linkNode) ip(t *testing.T, commands ...string) {
 	t.Helper()
-	for _, command := range strings.Split(strings.Join(commands, ";"), ";") {
+	for command := range strings.SplitSeq(strings.Join(commands, ";"), ";") {
 		if command != "" {
 			n.Run(t, "ip", strings.Fields(command)...)
 		}

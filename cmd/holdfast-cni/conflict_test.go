@@ -164,20 +164,20 @@ func newCluster(t *testing.T) *cluster {
 	if c.kinds, err = crds.NewClients(c.config, httpClient); err != nil {
 		t.Fatal(err)
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}
+	node := &corev1.Node{Name: "worker"}
 	if _, err := c.kube.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	c.metrics = apitest.FreeAddress(t)
 	options := agentnode.Options{
-		Options: daemon.Options{NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test", HTTPAddress: c.metrics},
-		Socket:  socketPath(t), Journal: filepath.Join(t.TempDir(), "journal.db"),
+		NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test", HTTPAddress: c.metrics,
+		Socket: socketPath(t), Journal: filepath.Join(t.TempDir(), "journal.db"),
 	}
 	conf := daemon.DefaultConfig()
 	conf.EnableIPConflictDetection, conf.EnableGatewayDetection = true, true
 	conf.CoolDown = daemon.Duration{Duration: time.Second}
 	ctx, cancel := context.WithCancel(t.Context())
-	controller := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "holdfast-controller", History: filepath.Join(t.TempDir(), "history")}}
+	controller := manager.Options{Namespace: "kube-system", PodName: "holdfast-controller", History: filepath.Join(t.TempDir(), "history")}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	var programs errgroup.Group
 	programs.Go(func() error { return agentnode.Run(ctx, c.config, options, conf, log) })
@@ -222,8 +222,8 @@ type testPod struct {
 func (c *cluster) pod(t *testing.T, name, pools string, change func(*corev1.Pod)) *testPod {
 	t.Helper()
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default", Annotations: map[string]string{"ipam.spidernet.io/ippool": pools}},
-		Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "c", Image: "i"}}},
+		Name: name, Namespace: "default", Annotations: map[string]string{"ipam.spidernet.io/ippool": pools},
+		Spec: corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 	}
 	if change != nil {
 		change(pod)
@@ -241,7 +241,7 @@ func (c *cluster) member(t *testing.T, set string) func(*corev1.Pod) {
 	t.Helper()
 	labels := map[string]string{"app": set}
 	owner, err := c.kube.AppsV1().StatefulSets("default").Create(t.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: set},
+		Name: set,
 		Spec: appsv1.StatefulSetSpec{
 			Selector: &metav1.LabelSelector{MatchLabels: labels},
 			Template: corev1.PodTemplateSpec{

@@ -234,7 +234,7 @@ func state(t *testing.T, n *nettest.Namespace) []string {
 		"-br link show", "-4 rule show", "-6 rule show", "-4 route show table all", "-6 route show table all",
 		"-4 neigh show nud permanent", "-6 neigh show nud permanent",
 	} {
-		for _, line := range strings.Split(n.Run(t, "ip", strings.Fields(command)...), "\n") {
+		for line := range strings.SplitSeq(n.Run(t, "ip", strings.Fields(command)...), "\n") {
 			words := strings.Fields(strings.ReplaceAll(line, "linkdown", "")) // the kernel sets it late
 			switch {
 			case len(words) == 0 || strings.Contains(line, "table local") || strings.HasPrefix(words[0], "fe80:") || words[0] == "multicast":

@@ -96,7 +96,7 @@ func TestRunningPodsConflictIsReportedAndItsClientsReturnAfterwards(t *testing.T
 		stranger, mac := lan.Host(t, networks.at(101)...)
 		var guarded []nodenet.Guarded
 		for _, a := range networks.at(101) {
-			guarded = append(guarded, nodenet.Guarded{Attachment: nodenet.Attachment{Netns: p.id, Interface: "eth0", Addr: a.Addr()}, Bits: a.Bits(), Probe: true})
+			guarded = append(guarded, nodenet.Guarded{Netns: p.id, Interface: "eth0", Addr: a.Addr(), Bits: a.Bits(), Probe: true})
 			client.Run(t, "ip", "neigh", "replace", a.Addr().String(), "lladdr", mac.String(), "nud", "stale", "dev", "eth0")
 		}
 		keeper := node.upkeep(t, p)

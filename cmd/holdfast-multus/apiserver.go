@@ -101,8 +101,7 @@ func repeatWhileAway(ctx context.Context, request func() error) {
 
 // isAway reports whether an error comes from an API server that is down, overloaded or restarting.
 func isAway(err error) bool {
-	var status *apierrors.StatusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
 		return status.ErrStatus.Code >= http.StatusInternalServerError || apierrors.IsTooManyRequests(err)
 	}
 	return errors.As(err, new(*net.OpError)) || utilnet.IsProbableEOF(err) || utilnet.IsHTTP2ConnectionLost(err) || utilnet.IsTimeout(err)

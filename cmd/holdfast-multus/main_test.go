@@ -141,7 +141,7 @@ func (n *node) answers(disturb func(*http.Request) int) { n.disturb.Store(&distu
 
 // pod creates a pod with annotations, and returns a sandbox for it, as containerd describes one.
 func (n *node) pod(name string, annotations ...string) *libcni.RuntimeConf {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+	pod := &corev1.Pod{Name: name, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
 	for pair := range slices.Chunk(annotations, 2) {
 		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, pair[0], pair[1])
 	}

@@ -29,8 +29,8 @@ import (
 // define creates a NetworkAttachmentDefinition. The configuration may be empty.
 func (n *node) define(namespace, name, config string, annotations ...string) {
 	network := nadv1.NetworkAttachmentDefinition{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "k8s.cni.cncf.io/v1", Kind: "NetworkAttachmentDefinition"},
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: config},
+		APIVersion: "k8s.cni.cncf.io/v1", Kind: "NetworkAttachmentDefinition",
+		Name: name, Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: config},
 	}
 	if len(annotations) > 0 {
 		network.Annotations = map[string]string{annotations[0]: annotations[1]}

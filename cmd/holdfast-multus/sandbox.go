@@ -62,7 +62,7 @@ func newSandbox(args *skel.CmdArgs) *sandbox {
 	if annotations[k8sclient.ConfigSourceAnnotationKey] == "" || s.podUID == "" {
 		return s
 	}
-	s.pod = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: s.podName, UID: types.UID(s.podUID), Annotations: annotations}}
+	s.pod = &corev1.Pod{Namespace: s.namespace, Name: s.podName, UID: types.UID(s.podUID), Annotations: annotations}
 	_, namesDefault := annotations[defaultNetworkAnnotation]
 	s.isPlain = !namesDefault && annotations[nadv1.NetworkAttachmentAnnot] == "" && conf.ClusterNetwork == ""
 	return s

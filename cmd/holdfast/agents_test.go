@@ -33,10 +33,10 @@ func installAgents(t *testing.T, config *rest.Config) *agents {
 		t.Fatal(err)
 	}
 	a := &agents{Clientset: kube}
-	if _, err := kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: release}}, metav1.CreateOptions{}); err != nil {
+	if _, err := kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: release}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := kube.CoreV1().ServiceAccounts(release).Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}}, metav1.CreateOptions{}); err != nil {
+	if _, err := kube.CoreV1().ServiceAccounts(release).Create(t.Context(), &corev1.ServiceAccount{Name: "default"}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	meta := metav1.ObjectMeta{Name: "holdfast", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"}}
@@ -73,7 +73,7 @@ func (a *agents) of(name, hash string) metav1.ObjectMeta {
 // node makes a node with a ready agent of a revision.
 func (a *agents) node(t *testing.T, name string, ready corev1.ConditionStatus, hash string) {
 	t.Helper()
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	node := &corev1.Node{Name: name}
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: ready}}
 	if _, err := a.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)

@@ -118,7 +118,7 @@ func TestCustomResourceDefinitionsOfTheLastReleaseAreUpdatedWithTheirObjects(t *
 			changed[plural+"."+group] = resourceVersion(d.get(t, plural+"."+group))
 		}
 	}
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "stored"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.61.0.0/16", IPs: []string{"10.61.0.1-10.61.0.9"}}}
+	pool := &v2beta1.SpiderIPPool{Name: "stored", Spec: v2beta1.IPPoolSpec{Subnet: "10.61.0.0/16", IPs: []string{"10.61.0.1-10.61.0.9"}}}
 	if pool, err = d.kinds.IPPools().Create(t.Context(), pool, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

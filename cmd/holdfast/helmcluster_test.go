@@ -63,7 +63,7 @@ func newHelmCluster(t *testing.T) *helmCluster {
 		t.Fatal(err)
 	}
 	c.run(t, c.kubectl, "delete", "crds", "--all")
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}
+	node := &corev1.Node{Name: "worker"}
 	apitest.Must[*corev1.Node](t)(c.kube.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}))
 	jobs := apitest.Must[watch.Interface](t)(c.kube.BatchV1().Jobs("kube-system").Watch(t.Context(), metav1.ListOptions{}))
 	var running sync.WaitGroup
@@ -138,7 +138,7 @@ func (c *helmCluster) serveWebhook(t *testing.T) {
 	server := httptest.NewTLSServer(admission.NewHandler(admission.Config{CRDs: c.kinds, Log: slog.New(slog.DiscardHandler)}))
 	t.Cleanup(server.Close)
 	configuration := &admissionv1.MutatingWebhookConfiguration{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "loopback-"},
+		GenerateName: "loopback-",
 		Webhooks: []admissionv1.MutatingWebhook{{
 			Name: "spiderippools.holdfast.dev", AdmissionReviewVersions: []string{"v1"},
 			SideEffects: new(admissionv1.SideEffectClassNone), FailurePolicy: new(admissionv1.Ignore),
@@ -147,7 +147,7 @@ func (c *helmCluster) serveWebhook(t *testing.T) {
 			},
 			Rules: []admissionv1.RuleWithOperations{{
 				Operations: []admissionv1.OperationType{admissionv1.Update},
-				Rule:       admissionv1.Rule{APIGroups: []string{"*"}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"}},
+				APIGroups:  []string{"*"}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"},
 			}},
 		}},
 	}

@@ -20,7 +20,7 @@ func TestControllerLeavesTheWorkersOnceHelmFindsAControlPlane(t *testing.T) {
 			t.Errorf("beside the DaemonSet, there is %s", deployments)
 		}
 		set := apitest.Must[*appsv1.DaemonSet](t)(c.kube.AppsV1().DaemonSets("kube-system").Get(t.Context(), "holdfast-controller", metav1.GetOptions{}))
-		worker := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{corev1.LabelOSStable: "linux"}}}
+		worker := &corev1.Node{Labels: map[string]string{corev1.LabelOSStable: "linux"}}
 		return apitest.Must[bool](t)(nodeaffinity.GetRequiredNodeAffinity(&corev1.Pod{Spec: set.Spec.Template.Spec}).Match(worker))
 	}
 	if !selectsWorkers() {

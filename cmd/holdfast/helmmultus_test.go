@@ -59,7 +59,7 @@ func (c *helmCluster) dryRun(t *testing.T, values string) string {
 func (c *helmCluster) addDaemonSet(t *testing.T, name, image string) {
 	t.Helper()
 	labels := map[string]string{"app": name}
-	set := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DaemonSetSpec{
+	set := &appsv1.DaemonSet{Name: name, Spec: appsv1.DaemonSetSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: image}}}},
 	}}
@@ -68,7 +68,7 @@ func (c *helmCluster) addDaemonSet(t *testing.T, name, image string) {
 
 func (c *helmCluster) addNode(t *testing.T, name string, status corev1.NodeStatus) {
 	t.Helper()
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"kubernetes.io/os": "linux"}}, Status: status}
+	node := &corev1.Node{Name: name, Labels: map[string]string{"kubernetes.io/os": "linux"}, Status: status}
 	apitest.Must[*corev1.Node](t)(c.kube.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}))
 }
 

@@ -112,8 +112,8 @@ func TestInstallationNamesThePlatformWhoseDirectoriesTheRuntimeReads(t *testing.
 		{"v1.36.2+rke2r1", nil, map[string]string{flannel: "vxlan"}, "rke2", []string{",platform=k3s"}, []string{""}},
 	} {
 		apitest.Must[*corev1.Node](t)(c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: node.labels, Annotations: node.annotations},
-			Status:     corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{KubeletVersion: node.version}},
+			Name: "a", Labels: node.labels, Annotations: node.annotations,
+			Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{KubeletVersion: node.version}},
 		}, metav1.CreateOptions{}))
 		for _, values := range node.refuses {
 			c.says(t, values, "set platform="+node.needs+"\n", "!Multus (thin)")

@@ -43,8 +43,8 @@ func TestTakeoverSaysWhatIsInTheWayAndRemovesIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = c.Kinds().IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "owned", OwnerReferences: []metav1.OwnerReference{
-			{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderSubnet", Name: "s", UID: "s"}}},
+		Name: "owned", OwnerReferences: []metav1.OwnerReference{
+			{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderSubnet", Name: "s", UID: "s"}},
 		Spec: v2beta1.IPPoolSpec{Subnet: "10.62.0.0/16", IPs: []string{"10.62.0.1"}},
 	}, metav1.CreateOptions{})
 	if err != nil {

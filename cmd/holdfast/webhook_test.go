@@ -20,7 +20,7 @@ func TestWebhookCertificateIsMadeOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}}
+	secret := &corev1.Secret{Name: admission.SecretName}
 	if _, err := kube.CoreV1().Secrets("default").Create(t.Context(), secret, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -147,7 +147,7 @@ func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error 
 
 // toNetlink returns a reference to the interface, for requests that change it.
 func (l *link) toNetlink() netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
+	return &netlink.Device{Index: l.index, Name: l.name}
 }
 
 // setLinkUp sets an interface up, if it was down in its snapshot.

@@ -165,7 +165,7 @@ func TestModeFollowsFromTheInterface(t *testing.T) {
 			if c.paired {
 				pod.links = append(pod.links, link{index: 4, name: "veth0", kind: "veth"})
 			}
-			p := &interfacePlanner{planInput: planInput{interfaceSettings: &interfaceSettings{mode: c.mode, firstNIC: "eth0"}, ifName: c.nic, pod: pod}}
+			p := &interfacePlanner{interfaceSettings: &interfaceSettings{mode: c.mode, firstNIC: "eth0"}, ifName: c.nic, pod: pod}
 			err := p.resolveOverlayOrUnderlay()
 			if _, isCNIError := errors.AsType[*types.Error](err); isCNIError != c.bad || err == nil && p.isOverlay != c.overlay {
 				t.Errorf("overlay is %v (%v)", p.isOverlay, err)

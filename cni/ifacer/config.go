@@ -149,7 +149,7 @@ func (c *networkConfig) validateBond() error {
 
 func describeBondModes() string {
 	var texts []string
-	for mode := netlink.BOND_MODE_BALANCE_RR; mode < netlink.BOND_MODE_UNKNOWN; mode++ {
+	for mode := range netlink.BOND_MODE_UNKNOWN {
 		texts = append(texts, fmt.Sprintf("%d (%s)", int(mode), mode))
 	}
 	return strings.Join(texts, ", ")

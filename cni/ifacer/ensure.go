@@ -66,7 +66,7 @@ func (c *networkConfig) inspectNode(n *nodeNetns) (has inventory, err error) {
 	if c.VlanID != 0 {
 		parent := nodeLinks.byName(c.vlanParentName())
 		if parent == nil {
-			parent = &netlink.Bond{LinkAttrs: netlink.LinkAttrs{Name: c.Bond.Name, Index: -1}}
+			parent = &netlink.Bond{Name: c.Bond.Name, Index: -1}
 		}
 		if has.vlan, err = c.vlanOn(parent).findExisting(nodeLinks); err != nil {
 			return has, err

@@ -21,7 +21,7 @@ func TestScenariosUseOnlyConfinedNetworks(t *testing.T) {
 	}
 	var confined []netip.Prefix
 	for _, list := range regexp.MustCompile(`TEST_NETWORKS\w*=\((.*)\)`).FindAllStringSubmatch(read("../../kind/lib/names.sh"), -1) {
-		for _, text := range strings.Fields(list[1]) {
+		for text := range strings.FieldsSeq(list[1]) {
 			confined = append(confined, netip.MustParsePrefix(text))
 		}
 	}

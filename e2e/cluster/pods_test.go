@@ -15,7 +15,7 @@ import (
 
 func pod(name string, change ...func(*corev1.Pod)) corev1.Pod {
 	p := corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name)},
+		Name: name, UID: types.UID("uid-" + name),
 		Status: corev1.PodStatus{
 			PodIP:      "10.6.0.1",
 			Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},

@@ -212,7 +212,7 @@ func (c *Cluster) onEveryNode(ctx context.Context, script string) error {
 	if err != nil {
 		return err
 	}
-	for _, node := range strings.Fields(names) {
+	for node := range strings.FieldsSeq(names) {
 		if _, err := c.OnNode(ctx, node, script); err != nil {
 			return err
 		}

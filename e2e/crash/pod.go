@@ -118,11 +118,9 @@ func (p *pod) isGone() bool {
 
 func (p *pod) object() *corev1.Pod {
 	made := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: p.name, Namespace: namespace,
-			Labels:      map[string]string{serialLabel: fmt.Sprint(p.serial)},
-			Annotations: map[string]string{selection.PoolAnnotation: p.offer.annotation()},
-		},
+		Name: p.name, Namespace: namespace,
+		Labels:      map[string]string{serialLabel: fmt.Sprint(p.serial)},
+		Annotations: map[string]string{selection.PoolAnnotation: p.offer.annotation()},
 		Spec: corev1.PodSpec{
 			NodeName:   p.node.name,
 			Containers: []corev1.Container{{Name: "main", Image: "none"}},

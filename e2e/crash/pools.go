@@ -64,8 +64,8 @@ func newPool(name, subnet, ips string) pool {
 
 func (p *pool) object() *v2beta1.SpiderIPPool {
 	return &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: p.name},
-		Spec:       v2beta1.IPPoolSpec{Subnet: p.subnet.String(), IPs: []string{p.ips.String()}},
+		Name: p.name,
+		Spec: v2beta1.IPPoolSpec{Subnet: p.subnet.String(), IPs: []string{p.ips.String()}},
 	}
 }
 

@@ -93,7 +93,7 @@ func (s *statefulSet) create() error {
 func (s *statefulSet) object() *appsv1.StatefulSet {
 	replicas, labels := int32(s.replicas), map[string]string{"app": s.name}
 	return &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: s.name},
+		Name: s.name,
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: &replicas,
 			Ordinals: &appsv1.StatefulSetOrdinals{Start: int32(s.start)},

@@ -6,11 +6,10 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func pod(name, addr string) corev1.Pod {
-	return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.PodStatus{PodIP: addr}}
+	return corev1.Pod{Name: name, Status: corev1.PodStatus{PodIP: addr}}
 }
 
 func TestChangedAddressFailsTheDemo(t *testing.T) {

@@ -70,13 +70,13 @@ func runInCluster(m *testing.M) error {
 		return err
 	}
 	for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem} {
-		cluster.Put("namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		cluster.Put("namespaces", &corev1.Namespace{Name: name})
 	}
 	cluster.Put("servicecidrs", &networkingv1.ServiceCIDR{
-		ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.255.0.0/16", "fd00:255::/112"}},
+		Name: "kubernetes", Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.255.0.0/16", "fd00:255::/112"}},
 	})
 	cluster.Put("spidercoordinators", &v2beta1.SpiderCoordinator{
-		ObjectMeta: metav1.ObjectMeta{Name: "default"}, Spec: v2beta1.CoordinatorSpec{Mode: "auto", PodCIDRType: "none"},
+		Name: "default", Spec: v2beta1.CoordinatorSpec{Mode: "auto", PodCIDRType: "none"},
 	})
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	klog.SetSlogLogger(log)
@@ -90,7 +90,7 @@ func runInCluster(m *testing.M) error {
 	})
 	nodes := []string{nodeA, nodeB, nodeProbing}
 	for _, name := range nodes {
-		cluster.Put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		cluster.Put("nodes", &corev1.Node{Name: name})
 		config := daemon.DefaultConfig()
 		config.EnableIPConflictDetection, config.EnableGatewayDetection = name == nodeProbing, name == nodeProbing
 		o := agent.Options{Options: options(name), Socket: socketOf(name), Journal: filepath.Join(cluster.dir, name+".journal")}

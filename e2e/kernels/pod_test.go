@@ -85,7 +85,7 @@ type workload struct {
 func newWorkload(config, pools string) workload {
 	w := workload{name: newName("db"), config: config, pools: pools}
 	cluster.Put("statefulsets", &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: w.name}, Spec: appsv1.StatefulSetSpec{Replicas: new(int32(1))},
+		Namespace: metav1.NamespaceDefault, Name: w.name, Spec: appsv1.StatefulSetSpec{Replicas: new(int32(1))},
 	})
 	return w
 }
@@ -106,11 +106,9 @@ func (n *node) try(w workload) (*pod, error) {
 	t.Helper()
 	set := memapi.Get[*appsv1.StatefulSet](cluster.Server, "statefulsets", "default/"+w.name)
 	object := cluster.Put("pods", &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: set.Namespace, Name: w.name + "-0", Annotations: map[string]string{"ipam.spidernet.io/ippool": w.pools},
-			OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(set, appsv1.SchemeGroupVersion.WithKind("StatefulSet"))},
-		},
-		Spec: corev1.PodSpec{NodeName: n.name},
+		Namespace: set.Namespace, Name: w.name + "-0", Annotations: map[string]string{"ipam.spidernet.io/ippool": w.pools},
+		OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(set, appsv1.SchemeGroupVersion.WithKind("StatefulSet"))},
+		Spec:            corev1.PodSpec{NodeName: n.name},
 	})
 	config := w.config
 	for _, plugin := range []string{`"type":"spiderpool"`, `"type":"ifacer"`, `"type":"coordinator"`} {

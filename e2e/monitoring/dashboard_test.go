@@ -102,7 +102,7 @@ func newNode(t *testing.T) *node {
 	if n.Client, err = cluster.New(cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.Kube().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}, metav1.CreateOptions{}); err != nil {
+	if _, err := n.Kube().Nodes().Create(t.Context(), &corev1.Node{Name: "worker"}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	spec := v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.1.0-10.6.3.255"}, Default: true}
@@ -112,13 +112,13 @@ func newNode(t *testing.T) *node {
 	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "small", v2beta1.IPPoolSpec{Subnet: "10.7.0.0/16", IPs: v2beta1.Ranges{"10.7.0.1-10.7.0.4"}}); err != nil {
 		t.Fatal(err)
 	}
-	subnet := &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.1.0-10.6.9.255"}}}
+	subnet := &v2beta1.SpiderSubnet{Name: "lan", Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.1.0-10.6.9.255"}}}
 	if _, err := n.Kinds().Subnets().Create(t.Context(), subnet, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	// The subnet gets an automatic pool.
 	labels := map[string]string{"app": "web"}
-	web := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: appsv1.DeploymentSpec{
+	web := &appsv1.Deployment{Name: "web", Spec: appsv1.DeploymentSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: labels},
 		Template: corev1.PodTemplateSpec{
 			ObjectMeta: metav1.ObjectMeta{Labels: labels, Annotations: map[string]string{"ipam.spidernet.io/subnet": `{"ipv4": ["lan"]}`}},

@@ -76,8 +76,8 @@ func (n *node) daemonPods(t *testing.T) {
 	t.Helper()
 	for _, component := range []string{"agent", "controller", "multus"} {
 		apitest.Must[*corev1.Pod](t)(n.Kube().Pods("kube-system").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component}},
-			Spec:       corev1.PodSpec{NodeName: "worker", HostNetwork: true, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+			Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component},
+			Spec: corev1.PodSpec{NodeName: "worker", HostNetwork: true, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}, metav1.CreateOptions{}))
 		n.setReady(t, component, corev1.ConditionTrue)
 	}
@@ -104,8 +104,8 @@ func (n *node) refuse(t *testing.T, name, key, value string) (retry func() error
 func (n *node) pod(t *testing.T, name, key, value string) (start func() error) {
 	t.Helper()
 	pod := apitest.Must[*corev1.Pod](t)(n.Kube().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{key: value}},
-		Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+		Name: name, Annotations: map[string]string{key: value},
+		Spec: corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 	}, metav1.CreateOptions{}))
 	tries := 0
 	return func() error {

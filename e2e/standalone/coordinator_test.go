@@ -25,8 +25,8 @@ func TestNodesLearnOfNewNetworksOfTheClusterAndForgetNone(t *testing.T) {
 	}
 	coordinators := c.kinds.Coordinators()
 	created, err := coordinators.Create(t.Context(), &v2beta1.SpiderCoordinator{
-		ObjectMeta: metav1.ObjectMeta{Name: "default"},
-		Spec:       v2beta1.CoordinatorSpec{Mode: "auto", PodCIDRType: "none", HijackCIDR: []string{"198.18.0.0/15"}},
+		Name: "default",
+		Spec: v2beta1.CoordinatorSpec{Mode: "auto", PodCIDRType: "none", HijackCIDR: []string{"198.18.0.0/15"}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func newClusterAt(t *testing.T, config *rest.Config) *cluster {
 	replicas := int32(3)
 	labels := map[string]string{"app": "web"}
 	_, err = c.kube.AppsV1().StatefulSets(namespace).Create(t.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Name: "web",
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels},
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: podSpec("")},
@@ -102,9 +102,9 @@ func podSpec(node string) corev1.PodSpec {
 func (c *cluster) pod(t *testing.T, name, node, statefulSet string) cni.Pod {
 	t.Helper()
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+		Name: name, Annotations: map[string]string{
 			"v1.multus-cni.io/default-network": "kube-system/net",
-		}},
+		},
 		Spec: podSpec(node),
 	}
 	if c.annotation != "" {
@@ -172,7 +172,7 @@ func (c *cluster) newNode(t *testing.T, name string) *node {
 
 func (c *cluster) createNode(t *testing.T, name string) {
 	t.Helper()
-	_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

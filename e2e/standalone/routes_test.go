@@ -34,7 +34,7 @@ type routedNode struct {
 func (c *cluster) addRoutedNode(t *testing.T, name string, number byte) *routedNode {
 	t.Helper()
 	n := &routedNode{node: c.newNode(t, name), address: netip.AddrFrom4([4]byte{172, 18, 0, number})}
-	created, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	created, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 	if err == nil {
 		created.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: n.address.String()}}
 		_, err = c.kube.CoreV1().Nodes().UpdateStatus(t.Context(), created, metav1.UpdateOptions{})

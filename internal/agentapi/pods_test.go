@@ -30,8 +30,8 @@ func TestPodThatIsOverGetsNoAddress(t *testing.T) {
 		{"an evicted pod", corev1.RestartPolicyAlways, corev1.PodFailed, "Evicted", nil, true},
 	} {
 		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: test.deleting},
-			Spec:       corev1.PodSpec{RestartPolicy: test.policy}, Status: corev1.PodStatus{Phase: test.phase, Reason: test.reason},
+			DeletionTimestamp: test.deleting,
+			Spec:              corev1.PodSpec{RestartPolicy: test.policy}, Status: corev1.PodStatus{Phase: test.phase, Reason: test.reason},
 		}
 		if err := refuseEndedPod(cni.Pod{Namespace: "default", Name: "p"}, pod); (err != nil) != test.over {
 			t.Errorf("%s: %v, want it refused: %t", test.claim, err, test.over)

@@ -54,7 +54,7 @@ func newNode(t *testing.T) *node {
 		t.Fatal(err)
 	}
 	n.admin = kube
-	_, err = kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Node}}, metav1.CreateOptions{})
+	_, err = kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: n.Node}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func TestCRIOsCHECKDoesNotReachTheDefaultNetworkOfMultus(t *testing.T) {
 	n.updated(t)
 	writeScript(t, filepath.Join(n.MeshBinDir, "own"), `[ "$CNI_COMMAND" != CHECK ] || { echo '{"code": 999, "msg": "no such address"}'; exit 1; }
 echo '{"cniVersion": "1.0.0", "ips": [{"address": "10.244.0.2/24"}]}'`)
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "checked"}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+	pod := &corev1.Pod{Name: "checked", Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
 	apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
 	runtime := libcni.NewCNIConfigWithCacheDir([]string{n.MeshBinDir}, t.TempDir(), nil)
 	call := &libcni.RuntimeConf{ContainerID: pod.Name, NetNS: sandbox.Path, IfName: "eth0", Args: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", pod.Name}}}

@@ -111,7 +111,7 @@ func (c *multusOwnerCheck) report(ctx context.Context, now time.Time, problem er
 		return err
 	}
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "holdfast-multus."},
+		GenerateName: "holdfast-multus.",
 		// kubectl describe finds the events of a Node by its name in the place of the UID.
 		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: c.Node, UID: apitypes.UID(c.Node)},
 		Type:           corev1.EventTypeWarning, Reason: otherMultusReason, Message: problem.Error(),

@@ -20,7 +20,7 @@ import (
 func (n *node) installOtherThinMultus(t *testing.T, account string) map[string]string {
 	t.Helper()
 	accounts := n.admin.CoreV1().ServiceAccounts("default")
-	apitest.Must[*corev1.ServiceAccount](t)(accounts.Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: account}}, metav1.CreateOptions{}))
+	apitest.Must[*corev1.ServiceAccount](t)(accounts.Create(t.Context(), &corev1.ServiceAccount{Name: account}, metav1.CreateOptions{}))
 	token := apitest.Must[*authenticationv1.TokenRequest](t)(accounts.CreateToken(t.Context(), account, &authenticationv1.TokenRequest{}, metav1.CreateOptions{}))
 	if err := os.MkdirAll(filepath.Dir(n.Kubeconfig), 0o755); err != nil {
 		t.Fatal(err)

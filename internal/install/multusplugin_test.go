@@ -179,7 +179,7 @@ func TestDELIsRepeatedOnlyForASandboxThatIsGone(t *testing.T) {
 		if err := os.Symlink(sandbox.Path, path); err != nil {
 			t.Fatal(err)
 		}
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+		pod := &corev1.Pod{Name: name, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
 		apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
 		args := invoke.Args{Command: "ADD", ContainerID: name, NetNS: path, IfName: "eth0", PluginArgs: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", name}}}
 		if err := untilAnswered(func() error { return n.plugin.call(t.Context(), request, args) }); err != nil {
@@ -212,7 +212,7 @@ func TestFailedDELOfAnyInterfaceIsRepeatedUntilItSucceedsOrIsGivenUp(t *testing.
 echo "$CNI_COMMAND $CNI_CONTAINERID" >>"$0.calls"; echo '{"cniVersion": "1.0.0"}'`)
 	write(t, second+".ADD.unborn", "")
 	for _, name := range []string{"healed", "hopeless", "unborn"} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+		pod := &corev1.Pod{Name: name, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
 		apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
 		args := invoke.Args{ContainerID: name, NetNS: filepath.Join(n.plugin.Daemon.NetnsDir, name), IfName: "eth0", PluginArgs: [][2]string{{"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", name}}}
 		if err := os.Symlink(sandbox.Path, args.NetNS); err != nil {
@@ -274,7 +274,7 @@ func TestTrialNoticesThatTheDefaultNetworkLacksItsFile(t *testing.T) {
 	write(t, filepath.Join(n.ConfDir, "10-calico.conflist"), `{"cniVersion": "1.0.0", "name": "k8s-pod-network", "plugins": [{"type": "own"}]}`)
 	apitest.Must[map[string]any](t)(n.plugin.try(t.Context()))
 	n.updated(t)
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "plain"}, Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
+	pod := &corev1.Pod{Name: "plain", Spec: corev1.PodSpec{NodeName: n.Node, Containers: []corev1.Container{{Name: "c", Image: "i"}}}}
 	apitest.Must[*corev1.Pod](t)(n.admin.CoreV1().Pods("default").Create(t.Context(), pod, metav1.CreateOptions{}))
 	installed, _, err := cniconf.MultusRequest(apitest.Must[[]byte](t)(os.ReadFile(n.confPath)))
 	if err != nil {

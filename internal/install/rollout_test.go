@@ -10,9 +10,9 @@ import (
 )
 
 func TestNodeIsBehindUntilItsNewPodIsReady(t *testing.T) {
-	set := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "holdfast", UID: "set", Generation: 2}}
+	set := &appsv1.DaemonSet{Name: "holdfast", UID: "set", Generation: 2}
 	set.Status = appsv1.DaemonSetStatus{ObservedGeneration: 2, DesiredNumberScheduled: 2}
-	other := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "other", UID: "other"}}
+	other := &appsv1.DaemonSet{Name: "other", UID: "other"}
 	revisions := []appsv1.ControllerRevision{revision(set, "new", 2), revision(set, "old", 1), revision(other, "others", 3)}
 	leaving := pod(set, "a", "new", true)
 	leaving.DeletionTimestamp = &metav1.Time{}

@@ -19,7 +19,7 @@ func server(t *testing.T) (*Clients, <-chan string) {
 	t.Helper()
 	requests := make(chan string, 100)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		stored := &corev1.Event{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Event"}}
+		stored := &corev1.Event{APIVersion: "v1", Kind: "Event"}
 		if r.Method == http.MethodPost {
 			if body, err := io.ReadAll(r.Body); err != nil {
 				t.Error(err)

@@ -82,8 +82,8 @@ func newController(t *testing.T, config *rest.Config, name string) *Controller {
 	conf.HoldDown.Duration, conf.PluginNamespaces = holdDown, "kube-system"
 	conf.Subnets = subnetSettings()
 	c := New(&daemon.Daemon{
-		Options: daemon.Options{Namespace: "kube-system", PodName: name},
-		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
+		Namespace: "kube-system", PodName: name,
+		Log: slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
 		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
 		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(),
 		Metrics: metrics.New("", metrics.NewWorkQueues()),
@@ -237,7 +237,7 @@ func (s *server) annotatedStatefulSet(t *testing.T, name string, replicas int32,
 	t.Helper()
 	labels := map[string]string{"app": name}
 	apitest.Must[*appsv1.StatefulSet](t)(s.kube.AppsV1().StatefulSets("default").Create(t.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
+		Name: name, Annotations: annotations,
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels},
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: podSpec("")},
@@ -252,7 +252,7 @@ func podSpec(node string) corev1.PodSpec {
 func (s *server) pod(t *testing.T, name, node string) *corev1.Pod {
 	t.Helper()
 	return apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: podSpec(node),
+		Name: name, Spec: podSpec(node),
 	}, metav1.CreateOptions{}))
 }
 
@@ -333,7 +333,7 @@ func (s *server) endpointGone(t *testing.T, name string) string {
 func (s *server) realNode(t *testing.T, name string) lease.Node {
 	t.Helper()
 	n := apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().Create(t.Context(),
-		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+		&corev1.Node{Name: name}, metav1.CreateOptions{}))
 	return lease.Node{Name: n.Name, UID: string(n.UID)}
 }
 
@@ -441,7 +441,7 @@ func emptyBlock(t *testing.T, s *server) {
 func (s *server) pool(t *testing.T, name string, spec v2beta1.IPPoolSpec) {
 	t.Helper()
 	apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(),
-		&v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}, metav1.CreateOptions{}))
+		&v2beta1.SpiderIPPool{Name: name, Spec: spec}, metav1.CreateOptions{}))
 }
 
 // poolSays waits until the pool's status is as wanted.
@@ -507,7 +507,7 @@ func scarcePool(t *testing.T, s *server) {
 	s.change(t, addr, func(b *lease.Block) error { b.Yield(s.worker.UID, 0b10000); return nil })
 	says(false)
 	apitest.Must[*v2beta1.SpiderReservedIP](t)(s.kinds.ReservedIPs().Create(t.Context(), &v2beta1.SpiderReservedIP{
-		ObjectMeta: metav1.ObjectMeta{Name: "last"}, Spec: v2beta1.ReservedIPSpec{IPs: []string{"10.3.0.4"}},
+		Name: "last", Spec: v2beta1.ReservedIPSpec{IPs: []string{"10.3.0.4"}},
 	}, metav1.CreateOptions{}))
 	says(true)
 
@@ -569,8 +569,8 @@ func goneNode(t *testing.T, s *server) {
 
 func network(t *testing.T, s *server) {
 	smc := &v2beta1.SpiderMultusConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: "macvlan-late", Annotations: map[string]string{"team": "net"}},
-		Spec:       v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens192"}}},
+		Name: "macvlan-late", Annotations: map[string]string{"team": "net"},
+		Spec: v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens192"}}},
 	}
 	smc = apitest.Must[*v2beta1.SpiderMultusConfig](t)(s.kinds.MultusConfigs("kube-system").Create(t.Context(), smc, metav1.CreateOptions{}))
 	apitest.InstallNetworks(t, s.apiConfig)
@@ -609,10 +609,10 @@ func network(t *testing.T, s *server) {
 		want string
 	}{
 		{v2beta1.SpiderMultusConfig{
-			ObjectMeta: metav1.ObjectMeta{Name: "rival", Namespace: smc.Namespace, Annotations: map[string]string{"multus.spidernet.io/cr-name": smc.Name}}, Spec: smc.Spec,
+			Name: "rival", Namespace: smc.Namespace, Annotations: map[string]string{"multus.spidernet.io/cr-name": smc.Name}, Spec: smc.Spec,
 		}, "is managed by SpiderMultusConfig " + smc.Namespace + "/" + smc.Name},
 		{v2beta1.SpiderMultusConfig{
-			ObjectMeta: metav1.ObjectMeta{Name: "root", Namespace: "default"}, Spec: v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeCustom, CustomCNI: `{"type":"any"}`},
+			Name: "root", Namespace: "default", Spec: v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeCustom, CustomCNI: `{"type":"any"}`},
 		}, "which namespace default may not"},
 	} {
 		name, namespace := refused.smc.Name, refused.smc.Namespace

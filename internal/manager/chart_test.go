@@ -121,7 +121,7 @@ func (c *chart) keepsOffVirtualNodes(t *testing.T) {
 		"Fargate":         {map[string]string{"eks.amazonaws.com/compute-type": "fargate"}, false},
 		"Liqo":            {map[string]string{"liqo.io/type": "virtual-node"}, false},
 	} {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: test.labels}}
+		node := &corev1.Node{Labels: test.labels}
 		node.Labels[corev1.LabelOSStable] = "linux"
 		if got, err := nodeaffinity.GetRequiredNodeAffinity(&corev1.Pod{Spec: set.Spec.Template.Spec}).Match(node); err != nil || got != test.agent {
 			t.Errorf("%s gets an agent: %t, %v", name, got, err)

@@ -45,8 +45,8 @@ func TestWhatAUserDoesBehindTheLookIsNotUndone(t *testing.T) {
 	create := func(name string) *v2beta1.SpiderIPPool {
 		t.Helper()
 		pool, err := user.Create(t.Context(), &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{"example.com/keep"}},
-			Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.9", "10.6.0.1"}},
+			Name: name, Finalizers: []string{"example.com/keep"},
+			Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.9", "10.6.0.1"}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)

@@ -24,8 +24,8 @@ func (s *server) useOut(t *testing.T) {
 	s.pool(t, "used-out", v2beta1.IPPoolSpec{Subnet: "10.19.0.0/16", IPs: []string{lastAddress().String()}})
 	s.place(t, "has-it", string(s.pod(t, "has-it", worker).UID), "used-out", lastAddress())
 	pod := apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "waits-for-it", Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["used-out"]}`}},
-		Spec:       podSpec(worker),
+		Name: "waits-for-it", Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["used-out"]}`},
+		Spec: podSpec(worker),
 	}, metav1.CreateOptions{}))
 	pod.Status.StartTime = &metav1.Time{Time: time.Now().Add(-time.Minute)}
 	apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))

@@ -25,9 +25,9 @@ func TestLogOfOrdinaryWorkHasNoNoise(t *testing.T) {
 	s.worker = s.realNode(t, worker)
 	ctx, stop := context.WithCancel(t.Context())
 	leaving := apitest.Must[*corev1.Namespace](t)(s.kube.CoreV1().Namespaces().Create(ctx,
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "leaving-"}}, metav1.CreateOptions{})).Name
+		&corev1.Namespace{GenerateName: "leaving-"}, metav1.CreateOptions{})).Name
 	apitest.Must[*v2beta1.SpiderMultusConfig](t)(s.kinds.MultusConfigs(leaving).Create(ctx,
-		&v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.MultusConfigSpec{
+		&v2beta1.SpiderMultusConfig{Name: "lan", Spec: v2beta1.MultusConfigSpec{
 			CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens192"}},
 		}}, metav1.CreateOptions{}))
 	if err := s.kube.CoreV1().Namespaces().Delete(ctx, leaving, metav1.DeleteOptions{}); err != nil {
@@ -47,8 +47,8 @@ func TestLogOfOrdinaryWorkHasNoNoise(t *testing.T) {
 	running.Go(func() { c.runDuties(ctx, func() { t.Error("a duty has ended") }) })
 	for n := range 3 {
 		pool := &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", n), Finalizers: []string{v2beta1.Finalizer}},
-			Spec:       v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.%d.0.0/16", n), IPs: []string{fmt.Sprintf("10.%d.0.1", n)}},
+			Name: fmt.Sprint("p", n), Finalizers: []string{v2beta1.Finalizer},
+			Spec: v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.%d.0.0/16", n), IPs: []string{fmt.Sprintf("10.%d.0.1", n)}},
 		}
 		apitest.Must[*v2beta1.SpiderIPPool](t)(c.Kinds.IPPools().Create(ctx, pool, metav1.CreateOptions{}))
 		s.poolSays(t, pool.Name, 1, 0, "")

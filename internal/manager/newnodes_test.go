@@ -16,18 +16,16 @@ func newNode(t *testing.T, s *server) {
 	const name = "scaled-up"
 	other := corev1.Taint{Key: "example.com/mine", Effect: corev1.TaintEffectNoSchedule}
 	node := apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.NodeSpec{Taints: []corev1.Taint{{Key: StartupTaint, Effect: corev1.TaintEffectNoSchedule}, other}},
+		Name: name,
+		Spec: corev1.NodeSpec{Taints: []corev1.Taint{{Key: StartupTaint, Effect: corev1.TaintEffectNoSchedule}, other}},
 	}, metav1.CreateOptions{}))
 	ready := func(component string) {
 		t.Helper()
 		controller := true
 		pod := apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("kube-system").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Name: component + "-" + name, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component},
-				OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "DaemonSet", Name: component, UID: "set", Controller: &controller}},
-			},
-			Spec: podSpec(name),
+			Name: component + "-" + name, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "DaemonSet", Name: component, UID: "set", Controller: &controller}},
+			Spec:            podSpec(name),
 		}, metav1.CreateOptions{}))
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(time.Now().Add(-minPodReadyDuration))}}
 		apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("kube-system").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
@@ -50,8 +48,8 @@ func TestNodeIsReadyOnceAllPodsOfDaemonSetsAre(t *testing.T) {
 	now, controller := time.Now(), true
 	pod := func(kind, component string, since time.Duration) corev1.Pod {
 		return corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app.kubernetes.io/component": component}, OwnerReferences: []metav1.OwnerReference{{Kind: kind, Controller: &controller}}},
-			Status:     corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(now.Add(-since))}}},
+			Labels: map[string]string{"app.kubernetes.io/component": component}, OwnerReferences: []metav1.OwnerReference{{Kind: kind, Controller: &controller}},
+			Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(now.Add(-since))}}},
 		}
 	}
 	agent, multus, late, job := pod("DaemonSet", "agent", time.Minute), pod("DaemonSet", "multus", time.Minute), pod("DaemonSet", "multus", time.Second), pod("Job", "hook", 0)

@@ -18,7 +18,7 @@ import (
 func numberedNodes(t *testing.T, s *server) {
 	nodes := s.kube.CoreV1().Nodes()
 	add := func(name string, labels map[string]string) {
-		apitest.Must[*corev1.Node](t)(nodes.Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}, metav1.CreateOptions{}))
+		apitest.Must[*corev1.Node](t)(nodes.Create(t.Context(), &corev1.Node{Name: name, Labels: labels}, metav1.CreateOptions{}))
 	}
 	become := func(want string) {
 		t.Helper()
@@ -71,7 +71,7 @@ func (r *rail) addPool(name, subnet string) {
 
 // addNode creates a Node with further labels, given as key and value.
 func (r *rail) addNode(name string, more ...string) lease.Node {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.name + "-" + name, Labels: map[string]string{"rail": r.name}}}
+	node := &corev1.Node{Name: r.name + "-" + name, Labels: map[string]string{"rail": r.name}}
 	for i := 0; i < len(more); i += 2 {
 		node.Labels[more[i]] = more[i+1]
 	}

@@ -89,8 +89,8 @@ func (s *server) awaitEvent(t *testing.T, object, reason, text string) {
 func (s *server) createDeletedPool(t *testing.T, name, network string, use func(), finalizers ...string) types.UID {
 	t.Helper()
 	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: finalizers},
-		Spec:       v2beta1.IPPoolSpec{Subnet: network + ".0.0/16", IPs: v2beta1.Ranges{network + ".0.1"}},
+		Name: name, Finalizers: finalizers,
+		Spec: v2beta1.IPPoolSpec{Subnet: network + ".0.0/16", IPs: v2beta1.Ranges{network + ".0.1"}},
 	}, metav1.CreateOptions{}))
 	use()
 	if err := s.kinds.IPPools().Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {

@@ -52,7 +52,7 @@ func slippedThrough(t *testing.T, s *server) {
 	s.poolIs(t, "unsorted", 2, want)
 	s.poolSays(t, "unsorted", 7, 0, "")
 
-	r := &v2beta1.SpiderReservedIP{ObjectMeta: metav1.ObjectMeta{Name: "unsorted"}, Spec: v2beta1.ReservedIPSpec{IPs: []string{"fd14::2", "fd14::1"}}}
+	r := &v2beta1.SpiderReservedIP{Name: "unsorted", Spec: v2beta1.ReservedIPSpec{IPs: []string{"fd14::2", "fd14::1"}}}
 	apitest.Must[*v2beta1.SpiderReservedIP](t)(s.kinds.ReservedIPs().Create(t.Context(), r, metav1.CreateOptions{}))
 	reserved := v2beta1.ReservedIPSpec{IPVersion: &six, IPs: []string{"fd14::2", "fd14::1"}}
 	s.reservation(t, "unsorted", 2, reserved)
@@ -108,19 +108,17 @@ func sealedPool(t *testing.T, s *server) {
 	policies := s.kube.AdmissionregistrationV1()
 	rule := admissionregistrationv1.Rule{APIGroups: []string{v2beta1.GroupVersion().Group}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"}}
 	apitest.Must[*admissionregistrationv1.ValidatingAdmissionPolicy](t)(policies.ValidatingAdmissionPolicies().Create(t.Context(), &admissionregistrationv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: "sealed"},
+		Name: "sealed",
 		Spec: admissionregistrationv1.ValidatingAdmissionPolicySpec{
 			MatchConstraints: &admissionregistrationv1.MatchResources{ResourceRules: []admissionregistrationv1.NamedRuleWithOperations{{
 				ResourceNames: []string{"sealed", "probe"},
-				RuleWithOperations: admissionregistrationv1.RuleWithOperations{
-					Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Update}, Rule: rule,
-				},
+				Operations:    []admissionregistrationv1.OperationType{admissionregistrationv1.Update}, Rule: rule,
 			}}},
 			Validations: []admissionregistrationv1.Validation{{Expression: "false", Message: "sealed"}},
 		},
 	}, metav1.CreateOptions{}))
 	apitest.Must[*admissionregistrationv1.ValidatingAdmissionPolicyBinding](t)(policies.ValidatingAdmissionPolicyBindings().Create(t.Context(), &admissionregistrationv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "sealed"},
+		Name: "sealed",
 		Spec: admissionregistrationv1.ValidatingAdmissionPolicyBindingSpec{
 			PolicyName: "sealed", ValidationActions: []admissionregistrationv1.ValidationAction{admissionregistrationv1.Deny},
 		},
@@ -145,8 +143,8 @@ func keptPool(t *testing.T, s *server) {
 	const other = "example.com/keep"
 	s.first.end(t)
 	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "kept", Finalizers: []string{v2beta1.Finalizer, other}},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.18.0.0/16", IPs: v2beta1.Ranges{"10.18.0.1-10.18.0.4"}},
+		Name: "kept", Finalizers: []string{v2beta1.Finalizer, other},
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.18.0.0/16", IPs: v2beta1.Ranges{"10.18.0.1-10.18.0.4"}},
 	}, metav1.CreateOptions{}))
 	if err := s.kinds.IPPools().Delete(t.Context(), pool.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)

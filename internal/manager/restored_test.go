@@ -29,7 +29,7 @@ func timeAfterARestore(t *testing.T, c *memtest.Cluster) {
 	const namespace = "restored"
 	leases, history := s.kube.CoordinationV1().Leases(namespace), filepath.Join(t.TempDir(), "history")
 	renewed := func(record string) *coordinationv1.Lease {
-		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName, Annotations: map[string]string{restore.HistoryAnnotation: record}}}
+		return &coordinationv1.Lease{Name: restore.ElectionLeaseName, Annotations: map[string]string{restore.HistoryAnnotation: record}}
 	}
 	l, err := leases.Create(t.Context(), renewed(`{"era":"second","number":1,"renewals":9,"began":9,"marks":["a"]}`), metav1.CreateOptions{})
 	if err != nil {

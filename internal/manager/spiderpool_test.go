@@ -36,8 +36,8 @@ func endpointOfSpiderpool(t *testing.T, s *server) {
 func ownedPool(t *testing.T, s *server) {
 	other := metav1.OwnerReference{APIVersion: "v1", Kind: "Node", Name: "n", UID: "u"}
 	apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "owned", OwnerReferences: []metav1.OwnerReference{
-			{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderSubnet", Name: "s", UID: "s"}, other}},
+		Name: "owned", OwnerReferences: []metav1.OwnerReference{
+			{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderSubnet", Name: "s", UID: "s"}, other},
 		Spec: v2beta1.IPPoolSpec{Subnet: "10.62.0.0/16", IPs: []string{"10.62.0.1"}},
 	}, metav1.CreateOptions{}))
 	apitest.Eventually(t, func() string {

@@ -21,7 +21,7 @@ const spiderpoolAPI = "/apis/spiderpool.spidernet.io/v2beta1"
 func (s *server) spiderSubnet(t *testing.T, name string, spec v2beta1.SubnetSpec, finalizers ...string) *v2beta1.SpiderSubnet {
 	t.Helper()
 	return apitest.Must[*v2beta1.SpiderSubnet](t)(s.kinds.Subnets().Create(t.Context(),
-		&v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: finalizers}, Spec: spec}, metav1.CreateOptions{}))
+		&v2beta1.SpiderSubnet{Name: name, Finalizers: finalizers, Spec: spec}, metav1.CreateOptions{}))
 }
 
 // valueOr returns the value of an optional field, or absent if the field is not set.

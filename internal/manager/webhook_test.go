@@ -51,7 +51,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: c.Data()}
+	secret := &corev1.Secret{Name: admission.SecretName, Data: c.Data()}
 	if _, err := s.kube.CoreV1().Secrets(namespace).Create(t.Context(), secret, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ const (
 // referencePlugins returns the packages of the plugins that Holdfast's image has.
 func referencePlugins() (packages []string, err error) {
 	list, err := os.ReadFile(pluginList)
-	for _, name := range strings.Fields(string(list)) {
+	for name := range strings.FieldsSeq(string(list)) {
 		packages = append(packages, plugins+"/plugins/"+name)
 	}
 	return packages, err

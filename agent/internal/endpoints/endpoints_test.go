@@ -36,7 +36,7 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
 		t.Errorf("the watch shows no pod: %v", err)
 	}
-	if err := pods.GetStore().Add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", UID: "old"}}); err != nil {
+	if err := pods.GetStore().Add(&corev1.Pod{Namespace: "default", Name: "web-0", UID: "old"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
@@ -130,9 +130,8 @@ func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
 	e.Addr, e.Namespace, e.Pod, e.Owner.PodUID, e.Detail = netip.MustParseAddr("10.6.0.1"), "default", "web", "u", json.RawMessage(`{}`)
 	disk := leasetest.NewDisk(nil).Open()
 	pods := watch.New[*corev1.Pod, *corev1.PodList](nil, &corev1.Pod{}, watch.Options[*corev1.Pod]{})
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: "default", Name: "web", UID: "u", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"},
-	}}
+	pod := &corev1.Pod{
+		Namespace: "default", Name: "web", UID: "u", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}
 	if err := errors.Join(disk.Write([]lease.Entry{e}, nil), pods.GetStore().Add(pod)); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -25,7 +24,7 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 		{Interface: "net1", Addr: netip.MustParseAddr("10.0.0.1")}, {Interface: "net1", Addr: netip.MustParseAddr("fd00::1")},
 		{Interface: "net2", Addr: netip.MustParseAddr("10.0.0.2")},
 	}}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "a, b, c"}}}
+	pod := &corev1.Pod{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "a, b, c"}}
 	for name, test := range map[string]struct {
 		entry lease.Entry
 		want  string
@@ -52,7 +51,7 @@ func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{first, {Interface: "net1", Addr: netip.MustParseAddr("10.0.0.2")}}}
 	entry := lease.Entry{Addr: first.Addr, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
 	for networks, want := range map[string]int{"": 1, "net": 2, "[": 2} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}}
+		pod := &corev1.Pod{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}
 		if got := (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{entry}).Addresses; len(got) != want {
 			t.Errorf("a pod with the networks %q: the endpoint names %v, want %d addresses", networks, got, want)
 		}

@@ -32,7 +32,7 @@ type step func(*scene)
 var addrOf = map[string]netip.Addr{"eth0": netip.MustParseAddr("10.0.0.1"), "net1": netip.MustParseAddr("10.0.0.2")}
 
 func statelessPod(s *scene) {
-	s.pod = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", UID: "u"}}
+	s.pod = &corev1.Pod{Namespace: "default", Name: "web-0", UID: "u"}
 }
 
 func setPod(s *scene) {
@@ -91,11 +91,10 @@ func play(t *testing.T, steps []step) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{block: block, podOnAPI: lease.PodAt{UID: "u", Node: "a"}, facts: facts{
-		subject: subject{"default", "web-0", "web-0", queued}, cacheEntry: cacheEntry{isCacheFilled: true},
+	s := &scene{block: block, podOnAPI: lease.PodAt{UID: "u", Node: "a"},
+		subject: subject{"default", "web-0", "web-0", queued}, isCacheFilled: true,
 		node: lease.Node{Name: "a", UID: "a"}, identities: identity.AddressKeepingRules{StatefulSets: true},
-		isSurveyed: block.Prefix().Contains, blocks: map[netip.Prefix]fact[lease.Block]{},
-	}}
+		isSurveyed: block.Prefix().Contains, blocks: map[netip.Prefix]fact[lease.Block]{}}
 	s.detailOf = func(addr netip.Addr) json.RawMessage {
 		return map[bool][]byte{true: []byte("{}")}[block.Prefix().Contains(addr)]
 	}

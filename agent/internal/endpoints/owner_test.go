@@ -22,10 +22,9 @@ func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
 		pinned := lease.Entry{Namespace: "default", Pod: "web-0", Kind: kind, Sticky: true}
 		for _, owner := range owners {
 			for _, keep := range []string{"", "true", "false"} {
-				pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+				pod := &corev1.Pod{
 					Namespace: "default", Name: "web-0", OwnerReferences: []metav1.OwnerReference{owner},
-					Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{identity.KeepAnnotation: keep},
-				}}
+					Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{identity.KeepAnnotation: keep}}
 				e := lease.Endpoint{Namespace: "default", Pod: "web-0", Sticky: true}
 				e.OwnerKind, e.OwnerName, e.EndsWith = (&facts{pod: pod, id: rules.IdentityOf(pod)}).ownerOf(&pinned)
 				if got := identity.OfEndpoint(&e, ""); got != pinned.Identity() {

@@ -15,7 +15,7 @@ func someBlock(r *rand.Rand) (routed lease.Set, leases []routedLease) {
 	nodes := 1 + r.IntN(4)
 	leases = make([]routedLease, nodes)
 	for i := range leases {
-		leases[i].lessee = unique.Make(NodeWithNextHop{Node: lease.Node{UID: fmt.Sprint("node-", i)}})
+		leases[i].lessee = unique.Make(NodeWithNextHop{UID: fmt.Sprint("node-", i)})
 	}
 	run, owner := 0, 0
 	for o := range lease.Size {

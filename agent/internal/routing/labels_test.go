@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"go4.org/netipx"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -25,7 +24,7 @@ func useOf(t *testing.T, entries ...lease.Entry) *routedAddressClassifier {
 	for subnet, annotations := range map[string]map[string]string{
 		"10.6.1.0/24": {v1alpha1.RoutedAnnotation: "true"}, "10.6.2.0/24": {v1alpha1.RoutedAnnotation: "false"}, "10.6.3.0/24": nil,
 	} {
-		pools = append(pools, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: subnet, Annotations: annotations}})
+		pools = append(pools, &v2beta1.SpiderIPPool{Name: subnet, Annotations: annotations})
 	}
 	u, err := newRoutedAddressClassifier(entries, "holdfast", pools, func(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) { return set(t, p.Name), nil })
 	if err != nil {

@@ -14,10 +14,9 @@ import (
 // Else a node could not open a connection to a service whose address a pool has too.
 func TestAddressesOfServicesGetNoRoutes(t *testing.T) {
 	var coordinator *v2beta1.SpiderCoordinator
-	n := &NodeNetworkReconciler{Config: Config{
+	n := &NodeNetworkReconciler{
 		Subnets:     func() (*netipx.IPSet, error) { return set(t, "10.0.0.0/8"), nil },
-		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator },
-	}}
+		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator }}
 	reaches := func() (pod, service bool) {
 		addrs, err := n.routableAddresses()
 		if err != nil {
@@ -39,13 +38,12 @@ func TestAddressesOfServicesGetNoRoutes(t *testing.T) {
 func TestSettingsAreToldOnlyWhileTheyAreKnown(t *testing.T) {
 	var coordinator *v2beta1.SpiderCoordinator
 	var failure error
-	n := &NodeNetworkReconciler{sender: NewDesiredStateSender("a"), Config: Config{
+	n := &NodeNetworkReconciler{sender: NewDesiredStateSender("a"),
 		Subnets:     func() (*netipx.IPSet, error) { return set(t, "10.0.0.0/8"), nil },
 		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator },
 		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) {
 			return &cni.Coordination{Mode: sc.Spec.Mode}, failure
-		},
-	}}
+		}}
 	wantSent := func(want string) {
 		t.Helper()
 		n.syncSubnetsAndCoordinatorSettings()

@@ -6,11 +6,10 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestNodeThatOthersDoNotReachIsNamed(t *testing.T) {
-	own := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
+	own := &corev1.Node{Name: "worker-1", Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
 		{Type: corev1.NodeExternalIP, Address: "fd18::3"}, {Type: corev1.NodeInternalIP, Address: "172.18.0.3"},
 	}}}
 	for _, c := range []struct {

@@ -32,9 +32,8 @@ func TestForwardingThatIsOffIsNamedWithinHalfAMinuteEachTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, proc := record.NewFakeRecorder(100), &forwardingProc{}
 		proc.value.Store("1")
-		n := &NodeNetworkReconciler{Config: Config{
-			Events: events, Log: slog.New(slog.DiscardHandler), Subnets: func() (*netipx.IPSet, error) { return &netipx.IPSet{}, nil },
-		}}
+		n := &NodeNetworkReconciler{
+			Events: events, Log: slog.New(slog.DiscardHandler), Subnets: func() (*netipx.IPSet, error) { return &netipx.IPSet{}, nil }}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = n.reportSysctls(ctx, proc) }()

@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
@@ -169,7 +168,7 @@ func TestSlimPodHasEachKeyThatTheCodeOfPodsNames(t *testing.T) {
 			return !isImport
 		})
 	}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: keys}}
+	pod := &corev1.Pod{Annotations: keys}
 	if bounded.SlimPod(pod); len(pod.Annotations) == 0 {
 		t.Fatal("the code names no key")
 	}

@@ -56,10 +56,10 @@ func FuzzPod(f *testing.F) {
 			if !isSelected {
 				continue
 			}
-			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: text}}}
+			pod := &corev1.Pod{Annotations: map[string]string{key: text}}
 			in := selection.Input{Pod: pod, Sources: feature.PoolSources(), Namespace: &metav1.PartialObjectMetadata{ObjectMeta: pod.ObjectMeta}, Interface: "eth0", Pools: pools, EnableIPv4: true}
 			(&forecast.Facts{Settings: forecast.DefaultSettings(), Pools: pools}).JudgePod(pod)
-			(&affinity.Inputs{Facts: forecast.Facts{Pools: pools}}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
+			(&affinity.Inputs{Pools: pools}).Plan(pod).AddTo(affinity.WithoutAdded(pod))
 			selection.UnknownKeyWarnings(pod.Annotations)
 			whole := fmt.Sprint(selection.Select(in))
 			bounded.SlimPod(pod)
@@ -101,7 +101,7 @@ func FuzzNetworkConfiguration(f *testing.F) {
 			{CustomCNI: text},
 			{CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens1"}}, ChainCNIJSONData: []string{text}},
 		} {
-			_, _ = multus.Render(&v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: spec})
+			_, _ = multus.Render(&v2beta1.SpiderMultusConfig{Name: "lan", Spec: spec})
 		}
 	}, seed{`{"plugins":[`, "0,", "0]}"}, seed{`{"type":"a","ipam":{"default_ipv4_ippool":[`, `"a",`, `"b"],"addresses":[{"address":"::1"}]}}`})
 }

@@ -144,7 +144,7 @@ func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, 
 // wantsWholePlainList reports whether a plain list has as many addresses as the pod's networks need for all wanted
 // ordinals. Only the pools tell which ordinal of which interface gets each.
 func wantsWholePlainList(annotations map[string]string, length int, wants func(i, length int) bool) bool {
-	networks := len(selection.NamedNetworks(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}, ""))
+	networks := len(selection.NamedNetworks(&corev1.Pod{Annotations: annotations}, ""))
 	return networks > 1 && length%networks == 0 && wants(0, length/networks) && wants(length/networks-1, length/networks)
 }
 

@@ -148,7 +148,7 @@ func (s *affinityServer) create(t *testing.T, path, body string) {
 
 func podFrom(t *testing.T, metadata, spec string) *corev1.Pod {
 	t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "web-"}}
+	pod := &corev1.Pod{Namespace: "default", GenerateName: "web-"}
 	if err := yaml.Unmarshal(fmt.Appendf(nil, "{metadata: {%s}, spec: {containers: [{name: c, image: i}], %s}}", metadata, spec), pod); err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +428,7 @@ func TestAffinityCostsTheSameInALargeCluster(t *testing.T) {
 		for n := from; n < to; n++ {
 			group.Go(func() error {
 				name := fmt.Sprint("crowd-", n)
-				if _, err := s.admin.Kube().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
+				if _, err := s.admin.Kube().Namespaces().Create(t.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{}); err != nil {
 					return err
 				}
 				return s.admin.Kube().REST().Post().AbsPath(definitions).SetHeader("Content-Type", "application/json").

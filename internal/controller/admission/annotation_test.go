@@ -194,7 +194,7 @@ func TestMistakenAnnotationIsAWarning(t *testing.T) {
 		}
 	})
 	t.Run("NotForRealAnnotations", func(t *testing.T) {
-		for _, key := range strings.Fields(`k8s.v1.cni.cncf.io/network-status k8s.v1.cni.cncf.io/networks-status k8s.v1.cni.cncf.io/policy-for
+		for key := range strings.FieldsSeq(`k8s.v1.cni.cncf.io/network-status k8s.v1.cni.cncf.io/networks-status k8s.v1.cni.cncf.io/policy-for
 			k8s.v1.cni.cncf.io/service-network k8s.v1.cni.cncf.io/nodeSelector ipam.spidernet.io/iaas-provider ipam.spidernet.io/network-status
 			dra.spidernet.io/nics spidernet.io/egressgateway renumber.holdfast.dev/10.6.0.1 cni.projectcalico.org/ipv4pools cni.projectcalico.org/ipAddrs
 			ipam.cilium.io/ip-pool ovn.kubernetes.io/routes ovn.kubernetes.io/ip_pool k8s.ovn.org/pod-networks tke.cloud.tencent.com/networks

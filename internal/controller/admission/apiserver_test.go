@@ -160,19 +160,19 @@ func (s *server) register(t *testing.T, authorities []byte) {
 	rule := func(resource string, also ...admissionregistrationv1.OperationType) []admissionregistrationv1.RuleWithOperations {
 		return []admissionregistrationv1.RuleWithOperations{{
 			Operations: append(also, admissionregistrationv1.Create, admissionregistrationv1.Update),
-			Rule:       admissionregistrationv1.Rule{APIGroups: []string{"spiderpool.spidernet.io"}, APIVersions: []string{"v2beta1"}, Resources: []string{resource}},
+			APIGroups:  []string{"spiderpool.spidernet.io"}, APIVersions: []string{"v2beta1"}, Resources: []string{resource},
 		}}
 	}
 	deletes := map[string][]admissionregistrationv1.OperationType{"spiderippools": {admissionregistrationv1.Delete}, "spidersubnets": {admissionregistrationv1.Delete}}
 	ignore, none, seconds := admissionregistrationv1.Ignore, admissionregistrationv1.SideEffectClassNone, int32(5)
-	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}
+	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{Name: "holdfast"}
 	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs", "spidersubnets"} {
 		validating.Webhooks = append(validating.Webhooks, admissionregistrationv1.ValidatingWebhook{
 			Name: r + ".holdfast.dev", ClientConfig: client(admission.PathValidate), Rules: rule(r, deletes[r]...),
 			FailurePolicy: &ignore, SideEffects: &none, TimeoutSeconds: &seconds, AdmissionReviewVersions: []string{"v1"},
 		})
 	}
-	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}
+	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{Name: "holdfast"}
 	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs", "spidersubnets"} {
 		mutating.Webhooks = append(mutating.Webhooks, admissionregistrationv1.MutatingWebhook{
 			Name: r + ".holdfast.dev", ClientConfig: client(admission.PathMutate), Rules: rule(r),
@@ -274,7 +274,7 @@ func (s *server) endpoint(t *testing.T, name, node, pool, address string) {
 		i = v2beta1.EndpointInterface{Interface: "eth0", IPv6: address + "/64", IPv6Pool: pool}
 	}
 	apitest.Must[*v2beta1.SpiderEndpoint](t)(s.kinds.Endpoints("default").Create(t.Context(), &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Status: v2beta1.EndpointStatus{OwnerControllerType: "Pod", OwnerControllerName: name,
 			Current: v2beta1.EndpointPod{UID: string(pod.UID), Node: node, IPs: []v2beta1.EndpointInterface{i}}},
 	}, metav1.CreateOptions{}))
@@ -371,8 +371,8 @@ func (s *server) users(t *testing.T, _ *server) {
 	s.lease(t, "10.10.0.0", 0b110, pin(pinned, "pinned-0"), pin(elsewhere, "elsewhere-0"))
 	s.endpoint(t, "elsewhere-0", s.node.Name, "other", elsewhere.String())
 	s.endpoint(t, "plain", s.node.Name, "deleted", plain.String())
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "deleted"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.1-10.10.0.2"}}}
-	other := v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.2"}}}
+	pool := &v2beta1.SpiderIPPool{Name: "deleted", Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.1-10.10.0.2"}}}
+	other := v2beta1.SpiderIPPool{Name: "other", Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.2"}}}
 	got := apitest.Must[map[netip.Addr]string](t)(admission.PodsUsingPool(t.Context(), s.kinds, pool, []v2beta1.SpiderIPPool{other}))
 	// plain is none of its addresses any more, and a pod has it from there.
 	want := map[netip.Addr]string{pinned: "default/pinned-0", plain: "default/plain"}

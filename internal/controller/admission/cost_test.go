@@ -83,7 +83,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	h := admission.NewHandler(admission.Config{CRDs: store.Kinds(), Log: slog.New(slog.NewTextHandler(t.Output(), nil))})
 
 	s.set(t, "default", "db", window(0, 4096))
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "crowd"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.90.0.0/16", IPs: []string{"10.90.1.0-10.90.99.255"}}}
+	pool := &v2beta1.SpiderIPPool{Name: "crowd", Spec: v2beta1.IPPoolSpec{Subnet: "10.90.0.0/16", IPs: []string{"10.90.1.0-10.90.99.255"}}}
 	apitest.Must[*v2beta1.SpiderIPPool](t)(s.store.Kinds().IPPools().Create(t.Context(), pool, metav1.CreateOptions{}))
 	// spread returns the addresses at a place of the first blocks, or of blocks that do not exist.
 	spread := func(first, blocks, place int) (addrs []string) {

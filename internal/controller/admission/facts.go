@@ -135,7 +135,7 @@ func (r *FactsReader) readNode(ctx context.Context, _ string, o metav1.ListOptio
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err
 	}
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: list.Items[0].Name, Labels: list.Items[0].Labels}}, list.ResourceVersion, nil
+	return &corev1.Node{Name: list.Items[0].Name, Labels: list.Items[0].Labels}, list.ResourceVersion, nil
 }
 
 // readIPAMClaims adds the pod's IPAMClaims to the facts. Each serves only one pod, so a cache would save no request.

@@ -19,7 +19,7 @@ const annotationRDMAGroup, annotationNetworkGroup = v2beta1.AnnotationRDMAGroup,
 // member returns a SpiderMultusConfig of the group "ai" for the annotation, with a spec in YAML.
 func member(t *testing.T, name, key, spec string) v2beta1.SpiderMultusConfig {
 	t.Helper()
-	smc := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "net", Name: name, Annotations: map[string]string{key: "ai"}}}
+	smc := v2beta1.SpiderMultusConfig{Namespace: "net", Name: name, Annotations: map[string]string{key: "ai"}}
 	if err := yaml.UnmarshalStrict([]byte(spec), &smc.Spec); err != nil {
 		t.Fatal(err)
 	}

@@ -92,8 +92,8 @@ func (s *server) groups(t *testing.T, _ *server) {
 // dryRun returns what would become of a pod of two containers.
 func (s *server) dryRun(t *testing.T, namespace string, annotations map[string]string, hostNetwork bool) (*corev1.Pod, error) {
 	return s.kube.CoreV1().Pods(namespace).Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "group-", Annotations: maps.Clone(annotations)},
-		Spec:       corev1.PodSpec{HostNetwork: hostNetwork, Containers: []corev1.Container{{Name: "first", Image: "i"}, {Name: "second", Image: "i"}}},
+		GenerateName: "group-", Annotations: maps.Clone(annotations),
+		Spec: corev1.PodSpec{HostNetwork: hostNetwork, Containers: []corev1.Container{{Name: "first", Image: "i"}, {Name: "second", Image: "i"}}},
 	}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 }
 

@@ -27,8 +27,8 @@ import (
 // newPod returns a pod. addresses is its annotation, empty for none.
 func newPod(namespace, name, addresses string, changes ...func(*corev1.Pod)) *corev1.Pod {
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: map[string]string{"a": "b"}, Annotations: map[string]string{}},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}},
+		Namespace: namespace, Name: name, Labels: map[string]string{"a": "b"}, Annotations: map[string]string{},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 	}
 	if addresses != "" {
 		pod.Annotations[selection.AddressesAnnotation] = addresses
@@ -43,7 +43,7 @@ func newPod(namespace, name, addresses string, changes ...func(*corev1.Pod)) *co
 func newSet(namespace, name, addresses string, changes ...func(*appsv1.StatefulSet)) *appsv1.StatefulSet {
 	pod := newPod("", "", addresses)
 	set := &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
+		Namespace: namespace, Name: name,
 		Spec: appsv1.StatefulSetSpec{
 			Selector: &metav1.LabelSelector{MatchLabels: pod.Labels}, Template: corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec},
 		},
@@ -78,7 +78,7 @@ func (s *server) set(t *testing.T, namespace, name string, changes ...func(*apps
 
 func (s *server) namespace(t *testing.T, name string) {
 	t.Helper()
-	apitest.Must[*corev1.Namespace](t)(s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+	apitest.Must[*corev1.Namespace](t)(s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{}))
 }
 
 // review asks a webhook about a pod, a StatefulSet or a pool, as an API server does. was is nil for a new one. It
@@ -98,7 +98,7 @@ func review(t *testing.T, h http.Handler, is, was metav1.Object) string {
 	if was != nil {
 		q.Operation, q.OldObject = admissionv1.Update, runtime.RawExtension{Raw: apitest.Must[[]byte](t)(json.Marshal(was))}
 	}
-	sent := admissionv1.AdmissionReview{TypeMeta: metav1.TypeMeta{APIVersion: "admission.k8s.io/v1", Kind: "AdmissionReview"}, Request: q}
+	sent := admissionv1.AdmissionReview{APIVersion: "admission.k8s.io/v1", Kind: "AdmissionReview", Request: q}
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, admission.PathValidate, bytes.NewReader(apitest.Must[[]byte](t)(json.Marshal(sent)))))
 	var got admissionv1.AdmissionReview
@@ -342,7 +342,7 @@ func (s *server) leaving(t *testing.T, _ *server) {
 			c := scene{s, t, fmt.Sprintf("holder-%d", i), fmt.Sprintf("10.80.%d.1", i)}
 			s.namespace(t, c.ns)
 			test.arrange(c)
-			was := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: c.ns}, Spec: v2beta1.IPPoolSpec{Subnet: "10.80.0.0/16", IPs: []string{"10.80.99.1", c.addr}}}
+			was := &v2beta1.SpiderIPPool{Name: c.ns, Spec: v2beta1.IPPoolSpec{Subnet: "10.80.0.0/16", IPs: []string{"10.80.99.1", c.addr}}}
 			is := was.DeepCopy()
 			is.Spec.IPs = is.Spec.IPs[:1]
 			for _, got := range []string{

@@ -29,10 +29,10 @@ func (s *server) linkWarnings(t *testing.T, _ *server) {
 	s.warns(t, kind, "link-b", fmt.Sprintf(bonded, "primary=n1; fail_over_mac = active"))
 	s.warns(t, kind, "link-a", `{cniType: macvlan, macvlan: {master: [lag]}}`, "Linux allows macvlan or ipvlan on lag, not both")
 
-	tenant := apitest.Must[*corev1.Namespace](t)(s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "links-"}}, metav1.CreateOptions{}))
+	tenant := apitest.Must[*corev1.Namespace](t)(s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{GenerateName: "links-"}, metav1.CreateOptions{}))
 	apitest.Must[*v2beta1.SpiderMultusConfig](t)(s.kinds.MultusConfigs(tenant.Name).Create(t.Context(), &v2beta1.SpiderMultusConfig{
-		ObjectMeta: metav1.ObjectMeta{Name: "private"},
-		Spec:       v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeIPvlan, IPvlan: &v2beta1.SubInterface{Master: []string{"spare"}}},
+		Name: "private",
+		Spec: v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeIPvlan, IPvlan: &v2beta1.SubInterface{Master: []string{"spare"}}},
 	}, metav1.CreateOptions{}))
 	s.warns(t, kind, "link-a", `{cniType: macvlan, macvlan: {master: [spare]}}`, "both this network and a network of another namespace")
 }

@@ -18,8 +18,8 @@ import (
 
 func pool(name, subnet string, ips ...string) *v2beta1.SpiderIPPool {
 	return &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       v2beta1.IPPoolSpec{Subnet: subnet, IPs: ips},
+		Name: name,
+		Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: ips},
 	}
 }
 
@@ -216,7 +216,7 @@ func TestAddressesInUseAreNamedWithTheirPods(t *testing.T) {
 
 func TestReservedIPKeepsItsFamily(t *testing.T) {
 	reserved := func(ips ...string) *v2beta1.SpiderReservedIP {
-		return &v2beta1.SpiderReservedIP{ObjectMeta: metav1.ObjectMeta{Name: "r"}, Spec: v2beta1.ReservedIPSpec{IPs: ips}}
+		return &v2beta1.SpiderReservedIP{Name: "r", Spec: v2beta1.ReservedIPSpec{IPs: ips}}
 	}
 	dying := reserved("10.6.0.2")
 	dying.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
@@ -248,8 +248,8 @@ func renderCustom(smc *v2beta1.SpiderMultusConfig) error {
 
 func network(name string, annotations map[string]string, customCNI string) *v2beta1.SpiderMultusConfig {
 	return &v2beta1.SpiderMultusConfig{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: "own", Annotations: annotations},
-		Spec:       v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeCustom, CustomCNI: customCNI},
+		Namespace: "default", Name: name, UID: "own", Annotations: annotations,
+		Spec: v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeCustom, CustomCNI: customCNI},
 	}
 }
 
@@ -262,8 +262,8 @@ func TestNetworkIsRefusedForItsNameAndWhatCannotBeRendered(t *testing.T) {
 	owner.UID = "owner"
 	list := []v2beta1.SpiderMultusConfig{*owner, *network("renamed", named("net"), "")}
 	controller := true
-	owned := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{UID: "owner", Controller: &controller}}}}
-	gone := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{UID: "gone", Controller: &controller}}}}
+	owned := &metav1.PartialObjectMetadata{OwnerReferences: []metav1.OwnerReference{{UID: "owner", Controller: &controller}}}
+	gone := &metav1.PartialObjectMetadata{OwnerReferences: []metav1.OwnerReference{{UID: "gone", Controller: &controller}}}
 	for _, test := range []struct {
 		name       string
 		is, was    *v2beta1.SpiderMultusConfig

@@ -28,10 +28,10 @@ func TestPoolGetsWarningsAboutItsNodesAndNetworks(t *testing.T) {
 	memtest.NewSuite(t, nil).Test(t, func(t *testing.T, c *memtest.Cluster) {
 		client := apitest.Must[*cluster.Client](t)(cluster.New(c.Config(), nil))
 		handler := admission.NewHandler(admission.Config{CRDs: client.Kinds(), Kube: client.Kube(), Log: slog.New(slog.NewTextHandler(t.Output(), nil))})
-		c.Put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1"}})
-		c.Put("spiderippools", &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "lan-new"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.2.0.0/24"}})
+		c.Put("nodes", &corev1.Node{Name: "worker-1"})
+		c.Put("spiderippools", &v2beta1.SpiderIPPool{Name: "lan-new", Spec: v2beta1.IPPoolSpec{Subnet: "10.2.0.0/24"}})
 		for name, pool := range map[string]string{"named": "lan-old", "only-match": "*-old", "other-match": "lan-*", "broken": "missing"} {
-			network := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+			network := &nadv1.NetworkAttachmentDefinition{Namespace: "shop", Name: name}
 			network.Spec.Config = fmt.Sprintf(`{"ipam": {"type": "spiderpool", "default_ipv4_ippool": [%q]}}`, pool)
 			c.Put("network-attachment-definitions", network)
 		}
@@ -67,8 +67,8 @@ func TestMissingPoolAndUnknownHostnameAreWarnings(t *testing.T) {
 			Render: func(smc *v2beta1.SpiderMultusConfig) error { _, err := multus.Render(smc); return err },
 			Log:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 		})
-		c.Put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1.example", Labels: map[string]string{corev1.LabelHostname: "worker-1"}}})
-		c.Put("spiderippools", &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.2.0.0/24"}})
+		c.Put("nodes", &corev1.Node{Name: "worker-1.example", Labels: map[string]string{corev1.LabelHostname: "worker-1"}})
+		c.Put("spiderippools", &v2beta1.SpiderIPPool{Name: "lan", Spec: v2beta1.IPPoolSpec{Subnet: "10.2.0.0/24"}})
 		const networks, definitions, pool = "spidermultusconfigs", "network-attachment-definitions", `subnet: 10.1.0.0/24, ips: [10.1.0.1], nodeAffinity: `
 		const byHand = `'{"cniVersion": "0.3.1", "name": "a", "type": "macvlan", "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["lna"]}}'`
 		for _, test := range []struct {

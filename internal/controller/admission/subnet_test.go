@@ -36,7 +36,7 @@ func (s *server) subnet(t *testing.T, name string) *v2beta1.SpiderSubnet {
 // automaticPool returns the automatic pool of the Deployment shop/NAME.
 func automaticPool(name, subnet, network string, ips ...string) *v2beta1.SpiderIPPool {
 	w := &subnetdemand.Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
+		APIVersion: "apps/v1", Kind: "Deployment", Namespace: "shop", Name: name,
 	}
 	p := subnetdemand.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
 	p.Name, p.Spec.Subnet, p.Spec.IPs, p.Labels[application.LabelUID] = name, network, ips, "uid"
@@ -161,7 +161,7 @@ func (s *server) inheritance(t *testing.T, _ *server) {
 }
 
 func TestPoolInheritsNothingThatWouldBreakIt(t *testing.T) {
-	frame := []*v2beta1.SpiderSubnet{{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{
+	frame := []*v2beta1.SpiderSubnet{{Name: "lan", Spec: v2beta1.SubnetSpec{
 		Subnet: "10.6.0.0/24", Gateway: "10.6.0.1", Routes: []v2beta1.Route{{Dst: "10.9.0.0/16", Gw: "10.6.0.2"}},
 	}}}
 	for spec, want := range map[string][]string{
@@ -292,8 +292,8 @@ func (s *server) subnetDeletion(t *testing.T, _ *server) {
 func (s *server) subnetReads(t *testing.T, _ *server) {
 	s.taken(t, "SpiderSubnet", "metered", `{subnet: 172.27.0.0/24, ips: [172.27.0.1-172.27.0.99]}`)
 	stray := &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "stray", Labels: map[string]string{application.LabelSubnet: "metered", v2beta1.LabelSubnet: "172-27-0-0-24"}},
-		Spec:       v2beta1.IPPoolSpec{IPVersion: new(int64(4)), Subnet: "172.27.0.0/24", IPs: []string{"172.27.0.200"}},
+		Name: "stray", Labels: map[string]string{application.LabelSubnet: "metered", v2beta1.LabelSubnet: "172-27-0-0-24"},
+		Spec: v2beta1.IPPoolSpec{IPVersion: new(int64(4)), Subnet: "172.27.0.0/24", IPs: []string{"172.27.0.200"}},
 	}
 	automatic := automaticPool("app", "metered", "172.27.0.0/24", "172.27.0.1")
 	automatic.Labels[v2beta1.LabelSubnet] = "172-27-0-0-24"

@@ -113,7 +113,7 @@ func (s *surveyed) count(request string) int {
 // startInMemory is startSurveyed with a cluster in memory, which gets the ServiceCIDR that a real server creates.
 func startInMemory(t *testing.T, c *memtest.Cluster, interval time.Duration) *surveyed {
 	t.Helper()
-	c.Put("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceRange}}})
+	c.Put("servicecidrs", &networkingv1.ServiceCIDR{Name: "kubernetes", Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceRange}}})
 	s := startSurveyed(t, c.Server.Config(), interval)
 	s.memory = c
 	time.Sleep(time.Second) // The controller has read its cache.
@@ -177,7 +177,7 @@ func (s *surveyed) put(t *testing.T, objects map[string][]string) {
 func (s *surveyed) coordinator(t *testing.T, name, podCIDRType string) {
 	t.Helper()
 	apitest.Must[*v2beta1.SpiderCoordinator](t)(s.kinds.Coordinators().Create(t.Context(), &v2beta1.SpiderCoordinator{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.CoordinatorSpec{PodCIDRType: podCIDRType},
+		Name: name, Spec: v2beta1.CoordinatorSpec{PodCIDRType: podCIDRType},
 	}, metav1.CreateOptions{}))
 }
 
@@ -357,7 +357,7 @@ func changedNetworks(t *testing.T, s *surveyed) {
 	s.memory.Remove("ippools", "pool-0")
 	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.244.0.0/16", "fd00:10:244::/56")) })
 	more := apitest.Must[*networkingv1.ServiceCIDR](t)(s.kube.NetworkingV1().ServiceCIDRs().Create(t.Context(), &networkingv1.ServiceCIDR{
-		ObjectMeta: metav1.ObjectMeta{Name: "more"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.250.0.0/24"}},
+		Name: "more", Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.250.0.0/24"}},
 	}, metav1.CreateOptions{}))
 	want := synced("10.244.0.0/16", "fd00:10:244::/56")
 	want.ServiceCIDR = slices.Concat([]string{serviceRange}, more.Spec.CIDRs) // by name

@@ -45,7 +45,7 @@ func TestServiceRangeIsFoundWithOnlyAnAPIServer(t *testing.T) {
 	})
 	services := apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config)).CoreV1().Services("default")
 	apitest.Eventually(t, func() string {
-		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{GenerateName: "x-"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 1}}}}
+		service := &corev1.Service{GenerateName: "x-", Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 1}}}}
 		if _, err := services.Create(t.Context(), service, metav1.CreateOptions{}); err == nil || !strings.Contains(err.Error(), "forbidden") {
 			return "the controller may create a Service"
 		}

@@ -304,8 +304,8 @@ func (s cidrSources) refusedServiceSource() cidrSource {
 		var all []netip.Prefix
 		for _, unusable := range []string{"0.0.0.1", "100::1"} {
 			service := &corev1.Service{
-				ObjectMeta: metav1.ObjectMeta{GenerateName: "holdfast-range-"},
-				Spec:       corev1.ServiceSpec{ClusterIP: unusable, Ports: []corev1.ServicePort{{Port: 1}}},
+				GenerateName: "holdfast-range-",
+				Spec:         corev1.ServiceSpec{ClusterIP: unusable, Ports: []corev1.ServicePort{{Port: 1}}},
 			}
 			err := s.kube.REST().Post().Namespace(metav1.NamespaceDefault).Resource("services").
 				Param("dryRun", metav1.DryRunAll).Body(service).Do(ctx).Error()

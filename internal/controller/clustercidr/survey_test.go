@@ -11,7 +11,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -32,7 +31,7 @@ func (f ailing) RoundTrip(r *http.Request) (*http.Response, error) {
 func (f ailing) sources(t *testing.T) cidrSources {
 	t.Helper()
 	clients, err := kube.New(&rest.Config{
-		Host: "http://api", ContentConfig: rest.ContentConfig{ContentType: "application/json"},
+		Host: "http://api", ContentType: "application/json",
 	}, &http.Client{Transport: f})
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +51,7 @@ func TestReadsThatFailForAMinuteClearTheStatus(t *testing.T) {
 			return http.StatusOK, oneServiceCIDR
 		})
 		r := &reconciler{lookup: newCachingCIDRFinder(server.sources(t))}
-		sc := &v2beta1.SpiderCoordinator{ObjectMeta: metav1.ObjectMeta{Name: "default"}, Spec: v2beta1.CoordinatorSpec{PodCIDRType: "none"}}
+		sc := &v2beta1.SpiderCoordinator{Name: "default", Spec: v2beta1.CoordinatorSpec{PodCIDRType: "none"}}
 		right := v2beta1.CoordinatorStatus{Phase: "Synced", ServiceCIDR: []string{"10.96.0.0/12"}}
 		for range 2 {
 			broken = true

@@ -14,7 +14,7 @@ import (
 func TestNodeThatCameAndWentIsSeenBack(t *testing.T) {
 	w := newWard(t)
 	f := &reconciler{
-		Term:   reconcile.Term{Caches: emptyCaches(t), Log: slog.New(slog.NewTextHandler(t.Output(), nil))},
+		Caches: emptyCaches(t), Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now},
 		queue:  reconcile.NewQueue[lease.Node](t.Context(), "test"),
 	}

@@ -341,7 +341,7 @@ func TestAddressThatAnIdentitysEndpointNamesIsInUseWithItsPinOnly(t *testing.T) 
 		"and its status too":  {true, []corev1.PodIP{{IP: b.Addr(0).String()}}, map[netip.Addr]bool{b.Addr(0): true, b.Addr(1): true, b.Addr(2): false}},
 		"of no StatefulSet's": {false, nil, map[netip.Addr]bool{b.Addr(0): true, b.Addr(1): true, b.Addr(2): true}},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u"}, Status: corev1.PodStatus{PodIPs: test.ips}}
+		pod := &corev1.Pod{UID: "u", Status: corev1.PodStatus{PodIPs: test.ips}}
 		e := &lease.Endpoint{Namespace: "default", Pod: "web-0", PodUID: "u", Sticky: test.sticky, Addresses: []lease.EndpointAddress{
 			{Interface: "net1", Addr: b.Addr(0)}, {Interface: "eth0", Addr: b.Addr(1)}, {Interface: "net1", Addr: b.Addr(2)},
 		}}
@@ -489,7 +489,7 @@ func TestNodeNotKnownToBeGoneIsNotFenced(t *testing.T) {
 func TestNodeKeepsItsLeaseWhileAPodIsBoundToIt(t *testing.T) {
 	w := newWard(t)
 	other := w.claim("10.6.168.112/28")
-	w.pods = []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "p", UID: "p"}}}
+	w.pods = []corev1.Pod{{Namespace: "default", Name: "p", UID: "p"}}
 	w.ObserveNode(w.lessee, nil)
 	w.node = nil
 	w.now = w.now.Add(holdDown)
@@ -583,12 +583,10 @@ func TestEndpointOfAVirtualMachineTellsTheAddressesOfItsOwnPodOnly(t *testing.T)
 	}
 	for uid, want := range map[types.UID]bool{"launcher": true, "other": false} {
 		pod := corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Namespace: "default", Name: "virt-launcher-vm-x7k2p", UID: uid,
-				Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"},
-				OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: "vm", Controller: new(true)}},
-			},
-			Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.0.1"}}},
+			Namespace: "default", Name: "virt-launcher-vm-x7k2p", UID: uid,
+			Labels: map[string]string{"kubevirt.io": "virt-launcher"}, Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: "vm", Controller: new(true)}},
+			Status:          corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.0.1"}}},
 		}
 		b := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Time{}, nil)
 		err := b.addPod(t.Context(), &pod)
@@ -605,8 +603,8 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	pod := corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a"},
-		Spec:       corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
+		Namespace: "default", Name: "a", UID: "a",
+		Spec: corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
 	}
 	b := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Time{}, nil)
 	b.successor = readyFor(time.Hour)
@@ -625,8 +623,8 @@ func TestStatusAndEndpointTogetherShowAllAddressesOfAPod(t *testing.T) {
 	}
 	for networks, wantKnown := range map[string]bool{"lan": true, "lan,storage": false} {
 		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}},
-			Status:     corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.244.0.7"}}},
+			Namespace: "default", Name: "a", UID: "a", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks},
+			Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.244.0.7"}}},
 		}
 		pods := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Now(), nil)
 		if err := pods.addPod(t.Context(), pod); err != nil {
@@ -640,7 +638,7 @@ func TestStatusAndEndpointTogetherShowAllAddressesOfAPod(t *testing.T) {
 
 func TestAddressThatIsPinnedToItsSinglePodNeedsNoLease(t *testing.T) {
 	gone, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.6.168.101")
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "db-0"}, Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: addr.String()}}}}
+	pod := &corev1.Pod{Namespace: "default", Name: "db-0", Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: addr.String()}}}}
 	for pinnedTo, wantLease := range map[string]bool{"db-0": false, "a-pod-that-waits": true} {
 		b, err := lease.NewBlock(lease.BlockOf(addr))
 		if err != nil {

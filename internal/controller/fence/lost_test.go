@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -22,13 +21,13 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	var log bytes.Buffer
 	requests := 0
 	r := &reconciler{
-		Term:  reconcile.Term{Caches: emptyCaches(t), Log: slog.New(slog.NewTextHandler(&log, nil))},
+		Caches: emptyCaches(t), Log: slog.New(slog.NewTextHandler(&log, nil)),
 		queue: reconcile.NewQueue[lease.Node](t.Context(), "test"),
 		fencer: Fencer{HoldDown: holdDown, Now: w.Now, Pods: func(context.Context, string) ([]corev1.Pod, error) {
 			requests++
 			return []corev1.Pod{{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "front", UID: "u"},
-				Status:     corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.168.97"}}},
+				Namespace: "shop", Name: "front", UID: "u",
+				Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.168.97"}}},
 			}}, nil
 		}},
 	}
@@ -36,9 +35,9 @@ func TestReleaseOnALostNodeNamesThePodThatIsDeletedByThen(t *testing.T) {
 	before, err := w.cluster.Block(t.Context(), w.block)
 	if err == nil {
 		pool := &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.168.1-10.6.168.254"}},
+			Name: "lan", Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.168.1-10.6.168.254"}},
 		}
-		err = errors.Join(r.Pools.GetStore().Add(pool), r.Blocks.GetStore().Add(&ipblock.Object{ObjectMeta: metav1.ObjectMeta{Name: w.block}, Block: before}))
+		err = errors.Join(r.Pools.GetStore().Add(pool), r.Blocks.GetStore().Add(&ipblock.Object{Name: w.block, Block: before}))
 	}
 	if err != nil {
 		t.Fatal(err)

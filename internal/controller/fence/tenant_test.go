@@ -64,7 +64,7 @@ func fenceWith(t *testing.T, pod *corev1.Pod, node *corev1.Node, unread error) (
 }
 
 func tenantsPod() *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "front", UID: "u", CreationTimestamp: metav1.Unix(goneAt-1, 0)}}
+	return &corev1.Pod{Namespace: "shop", Name: "front", UID: "u", CreationTimestamp: metav1.Unix(goneAt-1, 0)}
 }
 
 func TestPodOfANodeThatIsGoneHoldsOnlyAddressesThatItMayUse(t *testing.T) {

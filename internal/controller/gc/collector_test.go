@@ -37,7 +37,7 @@ type history struct {
 
 func newHistory(t *testing.T, replicas int32) *history {
 	h := &history{
-		t: t, set: &keep.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: replicas}, Retention: identity.StatefulSetRetention{UID: "web"}},
+		t: t, set: &keep.StatefulSet{Replicas: replicas, Retention: identity.StatefulSetRetention{UID: "web"}},
 		on: map[string]func() leasetest.Fault{}, seen: map[string]int{},
 	}
 	h.Cluster = leasetest.NewCluster(h.fault)

@@ -44,7 +44,7 @@ func (s *subject) must(err error) {
 func (s *subject) ofSet(replicas int32) {
 	labels := map[string]string{"app": s.name}
 	_, err := s.fleet.Kube().StatefulSets("default").Create(s.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: s.name},
+		Name: s.name,
 		Spec: appsv1.StatefulSetSpec{Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels}, Template: corev1.PodTemplateSpec{
 			ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}},

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -15,7 +13,7 @@ import (
 func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 	block := func(version string, leases ...lease.Lease) *ipblock.Object {
 		return &ipblock.Object{
-			ObjectMeta: metav1.ObjectMeta{Name: "b", ResourceVersion: version}, Block: lease.Block{Leases: leases},
+			Name: "b", ResourceVersion: version, Block: lease.Block{Leases: leases},
 		}
 	}
 	pins, emptied := checkBlock{name: "b"}, checkBlock{name: "b", emptiedVersion: "7"}

@@ -54,10 +54,9 @@ func objectsOfARound(t *testing.T, count int) int {
 	c := &readOnly{blocks: map[string]lease.Block{}, endpoints: map[string]lease.Endpoint{}}
 	for i, addr := 0, netip.MustParseAddr("10.0.0.0"); i < count; i, addr = i+1, addr.Next() {
 		name := fmt.Sprint("vm", i)
-		pods.Items = append(pods.Items, metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{
+		pods.Items = append(pods.Items, metav1.PartialObjectMetadata{
 			Name: "virt-launcher-" + name, UID: "pod", Labels: map[string]string{"kubevirt.io": "virt-launcher"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: name, Controller: new(true)}},
-		}})
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: name, Controller: new(true)}}})
 		b, ok := c.blocks[lease.Name(lease.BlockOf(addr))]
 		if !ok {
 			b, _ = lease.NewBlock(lease.BlockOf(addr))
@@ -100,10 +99,9 @@ func TestRoundOverMachinesIsLinear(t *testing.T) {
 func TestOwnersNameIsOneSegmentOfThePath(t *testing.T) {
 	rules := identity.NewRules(true, true, nil)
 	for name, want := range map[string]int64{"db": 1, "../../../../../../api/v1/pods": 0} {
-		id := rules.IdentityOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		id := rules.IdentityOf(&corev1.Pod{
 			Name: "db-0", Annotations: map[string]string{identity.KeepAnnotation: "true"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1beta2", Kind: "StatefulSet", Name: name, UID: "u", Controller: new(true)}},
-		}})
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1beta2", Kind: "StatefulSet", Name: name, UID: "u", Controller: new(true)}}})
 		var requests atomic.Int64
 		client := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
 			if requests.Add(1); r.URL.Path != "/apis/apps/v1/namespaces/tenant/statefulsets/db" {

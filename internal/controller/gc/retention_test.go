@@ -52,7 +52,7 @@ func TestDeletedStatefulSetKeepsWhatItsEndpointsSay(t *testing.T) {
 	h.wantPinned("web-0", addr101)
 	h.wantUnpinned(addr101.Next())
 	h.set = &keep.StatefulSet{} // made again with no replicas
-	h.set.Retention = identity.StatefulSetRetention{UID: "next", RetentionPolicy: identity.RetentionPolicy{WhenDeleted: true}}
+	h.set.Retention = identity.StatefulSetRetention{UID: "next", WhenDeleted: true}
 	h.collect()
 	h.wantPinned("web-0", addr101)
 }

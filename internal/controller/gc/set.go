@@ -103,6 +103,6 @@ func (r *reconciler) rememberMissedOrphaning(e *holder.Endpoint) {
 	key := e.Namespace + "/" + name
 	_, exists := r.StatefulSets.Get(key)
 	if _, isRemembered := r.policies.get(key); !exists && !isRemembered {
-		r.rememberDeletion(key, identity.StatefulSetRetention{RetentionPolicy: identity.RetentionPolicy{WhenOrphaned: true}})
+		r.rememberDeletion(key, identity.StatefulSetRetention{WhenOrphaned: true})
 	}
 }

@@ -124,7 +124,7 @@ func untrustedNetwork(t *testing.T, n *networks, end func()) {
 func (n *networks) namespace(t *testing.T, name string) string {
 	t.Helper()
 	apitest.Must[*corev1.Namespace](t)(n.kube.CoreV1().Namespaces().Create(t.Context(),
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+		&corev1.Namespace{Name: name}, metav1.CreateOptions{}))
 	return name
 }
 

@@ -160,7 +160,7 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 }
 
 func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment) error {
-	nad := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: smc.Namespace, Name: want.Name}}
+	nad := &nadv1.NetworkAttachmentDefinition{Namespace: smc.Namespace, Name: want.Name}
 	setRenderedFields(smc, want, nad)
 	if _, err := r.Cluster.Kube().Networks(smc.Namespace).Create(ctx, nad, metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WrapIfWriteConflict(err))

@@ -80,7 +80,7 @@ func (y *tally) await(what string, is func() bool) {
 
 // poolOf returns a pool that selects its namespaces by labels, which costs the read of a namespace.
 func poolOf(name string, from, to netip.Addr) *v2beta1.SpiderIPPool {
-	return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+	return &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{
 		Subnet: "10.90.0.0/16", IPs: v2beta1.Ranges{from.String() + "-" + to.String()},
 		NamespaceAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "default"}},
 	}}
@@ -142,7 +142,7 @@ func (y *tally) awaitedAddress(p *backups.AwaitedPinner) {
 		y.wantPin(addr, want)
 	}
 	reconcileAll("no endpoint awaits its first pod", "")
-	e := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
+	e := &v2beta1.SpiderEndpoint{Name: name, Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
 		OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: addr.String() + "/16", IPv4Pool: "all"}},
 	}}}
 	e.Status.Current.IPs = []v2beta1.EndpointInterface{}

@@ -164,9 +164,7 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 		return nil, nil
 	}
 	c := &waitingPodCounter{
-		Facts: forecast.Facts{
-			Settings: r.settings.Selection, Sources: r.settings.Sources, Pools: pools, Networks: map[string]forecast.Network{"": r.guessDefaultNetwork()},
-		},
+		Settings: r.settings.Selection, Sources: r.settings.Sources, Pools: pools, Networks: map[string]forecast.Network{"": r.guessDefaultNetwork()},
 		namespaces: map[string]*metav1.PartialObjectMetadata{}, exhausted: exhausted,
 		node: r.Nodes.Get, endpoint: r.Endpoints.Get, block: r.Blocks.Get,
 		network: func(key string) forecast.Network { return r.fetchNetwork(ctx, key) },

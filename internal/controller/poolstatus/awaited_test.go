@@ -36,15 +36,13 @@ func clusterOf(t *testing.T) *waitingPodCounter {
 		}
 		return n
 	}
-	worker := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker", Labels: map[string]string{"rack": "a"}}}
+	worker := corev1.Node{Name: "worker", Labels: map[string]string{"rack": "a"}}
 	c := &waitingPodCounter{
-		Facts: forecast.Facts{
-			Settings: forecast.DefaultSettings(), Pools: forecast.PoolsByName{},
-			Networks: map[string]forecast.Network{
-				"shop/lan":   network("shop/lan", `{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["of-net"]}}]}`),
-				"shop/other": network("shop/other", `{"type":"macvlan","ipam":{"type":"static"}}`),
-				"shop/gone":  {Name: "shop/gone", Missing: true},
-			},
+		Settings: forecast.DefaultSettings(), Pools: forecast.PoolsByName{},
+		Networks: map[string]forecast.Network{
+			"shop/lan":   network("shop/lan", `{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["of-net"]}}]}`),
+			"shop/other": network("shop/other", `{"type":"macvlan","ipam":{"type":"static"}}`),
+			"shop/gone":  {Name: "shop/gone", Missing: true},
 		},
 		node:      func(string) (*corev1.Node, bool) { return &worker, true },
 		exhausted: map[string]bool{"full": true, "also-full": true, "default": true, "of-net": true, "six": true},
@@ -53,11 +51,11 @@ func clusterOf(t *testing.T) *waitingPodCounter {
 	for name, subnet := range map[string]string{
 		"full": "10.1.0.0/16", "also-full": "10.2.0.0/16", "left": "10.3.0.0/16", "default": "10.4.0.0/16", "of-net": "10.5.0.0/16", "six": "fd00::/64",
 	} {
-		c.Pools.(forecast.PoolsByName)[name] = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, Default: name == "default"}}
+		c.Pools.(forecast.PoolsByName)[name] = &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{Subnet: subnet, Default: name == "default"}}
 	}
 	c.Pools.(forecast.PoolsByName)["of-rack-a"] = &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "of-rack-a"},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", NodeAffinity: &metav1.LabelSelector{MatchLabels: worker.Labels}},
+		Name: "of-rack-a",
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", NodeAffinity: &metav1.LabelSelector{MatchLabels: worker.Labels}},
 	}
 	c.exhausted["of-rack-a"] = true
 	return c

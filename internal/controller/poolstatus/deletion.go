@@ -109,8 +109,8 @@ func (r *reconciler) finishOrCancelDeletion(ctx context.Context, pool *v2beta1.S
 // copyOfDeletedPool returns the pool that replaces a pool whose deletion is canceled.
 func copyOfDeletedPool(pool *v2beta1.SpiderIPPool) *v2beta1.SpiderIPPool {
 	again := &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)},
-		Spec:       pool.Spec,
+		Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations),
+		Spec: pool.Spec,
 	}
 	delete(again.Annotations, admission.AnnotationKeepPool)
 	return again

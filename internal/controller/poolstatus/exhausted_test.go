@@ -21,10 +21,10 @@ import (
 
 func TestFullAutomaticPoolIsExhaustedOnlyWhilePodsWait(t *testing.T) {
 	caches := reconcile.NewCaches(t.Context(), apitest.Must[*cluster.Client](t)(cluster.New(&rest.Config{}, nil)), 0)
-	r := &reconciler{Term: reconcile.Term{Caches: caches, Metrics: metrics.NewCluster(false)}}
+	r := &reconciler{Caches: caches, Metrics: metrics.NewCluster(false)}
 	r.Metrics.StartLeading()
 	pool := subnetdemand.NewPool(&subnetdemand.Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		APIVersion: "apps/v1", Kind: "Deployment", Namespace: "shop", Name: "web",
 	}, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "full", "10.6.0.0/24", []string{"10.6.0.1"}
 	pool.Status.Conditions = []metav1.Condition{{Type: v2beta1.ConditionScarce, Status: metav1.ConditionTrue}}

@@ -39,14 +39,14 @@ func runPacedPool(t *testing.T, play func(*pacedPool)) {
 			Networks: func(p *v2beta1.SpiderIPPool) []netip.Prefix { return reconcile.ParseNetwork(p.Spec.Subnet) },
 		})
 		p := &pacedPool{t: t, reconciler: &reconciler{
-			Term:            reconcile.Term{Caches: &reconcile.Caches{Pools: pools}, Surveyor: survey.New(nil, identity.AddressKeepingRules{})},
+			Caches: &reconcile.Caches{Pools: pools}, Surveyor: survey.New(nil, identity.AddressKeepingRules{}),
 			queue:           reconcile.NewQueue[string](t.Context(), ""),
 			lastStatusWrite: map[string]time.Time{}, specSeenAt: map[string]time.Time{}, dueSurveys: map[string]dueSurvey{},
 			writePacers: map[string]writePacer{}, addressesByPool: map[string]parsedPoolAddresses{},
 		}}
 		p.pool = &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: "lan", Generation: 1},
-			Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.200"}},
+			Name: "lan", Generation: 1,
+			Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.200"}},
 		}
 		if err := p.Pools.GetStore().Add(p.pool); err != nil {
 			t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -26,7 +25,7 @@ func TestPoolThatOverlapsServicesIsFound(t *testing.T) {
 
 func TestNodesWithoutALinkInCommonAreFound(t *testing.T) {
 	node := func(name string, addrs ...string) *corev1.Node {
-		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		n := &corev1.Node{Name: name}
 		for _, addr := range addrs {
 			n.Status.Addresses = append(n.Status.Addresses, corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: addr})
 		}

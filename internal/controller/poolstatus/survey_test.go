@@ -8,14 +8,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 func TestSurveyNeedsAListingFromAfterThePoolsAddressesWereSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &reconciler{Term: reconcile.Term{Surveyor: survey.New(nil, identity.AddressKeepingRules{})}, dueSurveys: map[string]dueSurvey{}}
+		r := &reconciler{Surveyor: survey.New(nil, identity.AddressKeepingRules{}), dueSurveys: map[string]dueSurvey{}}
 		pool := &v2beta1.SpiderIPPool{Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/24", IPs: v2beta1.Ranges{"10.6.0.1"}}}
 		for _, step := range []struct {
 			name     string

@@ -50,10 +50,8 @@ func (c Config) Duty(_ context.Context, t reconcile.Term) reconcile.Duty {
 func slim(pod *corev1.Pod) {
 	conditions := slices.DeleteFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type != corev1.PodReady })
 	*pod = corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion,
-			Labels: map[string]string{componentLabel: pod.Labels[componentLabel]},
-		},
+		Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID, ResourceVersion: pod.ResourceVersion,
+		Labels: map[string]string{componentLabel: pod.Labels[componentLabel]},
 		Spec:   corev1.PodSpec{NodeName: cluster.NodeOfDaemonPod(pod)},
 		Status: corev1.PodStatus{Phase: pod.Status.Phase, Conditions: slices.Clone(conditions)},
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/readiness"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -28,9 +27,9 @@ func TestMain(m *testing.M) {
 // pod returns a pod of the chart from its component, node and state.
 func pod(name, text string) *corev1.Pod {
 	words := strings.Fields(text)
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: name, Labels: map[string]string{
+	p := &corev1.Pod{Namespace: "kube-system", Name: name, Labels: map[string]string{
 		"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": words[0],
-	}}}
+	}}
 	p.Spec.NodeName = words[1]
 	p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionTrue}}
 	switch words[2] {
@@ -69,7 +68,7 @@ func TestLeaderSaysWhichNodeLacksWhichDaemon(t *testing.T) {
 	} {
 		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) {
 			for name, status := range map[string]corev1.ConditionStatus{"a": "True", "b": "False", "dead": "Unknown"} {
-				c.Put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}})
+				c.Put("nodes", &corev1.Node{Name: name, Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}})
 			}
 			for i, text := range test.pods {
 				c.Put("pods", pod(fmt.Sprint("pod-", i), text))

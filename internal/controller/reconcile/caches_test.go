@@ -16,7 +16,7 @@ import (
 type blockEvents struct{ *watch.FakeWatcher }
 
 func (e blockEvents) List(context.Context, metav1.ListOptions) (*v1alpha1.IPBlockList, error) {
-	return &v1alpha1.IPBlockList{ListMeta: metav1.ListMeta{ResourceVersion: "1"}}, nil
+	return &v1alpha1.IPBlockList{ResourceVersion: "1"}, nil
 }
 
 func (e blockEvents) Watch(_ context.Context, o metav1.ListOptions) (watch.Interface, error) {
@@ -51,7 +51,7 @@ func TestBlocksAreCachedDecodedAndFoundByTheirContent(t *testing.T) {
 			cancel()
 			<-done
 		}()
-		stored := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: "10.6.168.96-28", ResourceVersion: "2"}, Spec: v1alpha1.IPBlockSpec{
+		stored := &v1alpha1.IPBlock{Name: "10.6.168.96-28", ResourceVersion: "2", Spec: v1alpha1.IPBlockSpec{
 			CIDR:   "10.6.168.96/28",
 			Leases: []v1alpha1.Lease{{Node: "worker-1", NodeUID: "n1", Addresses: []string{"10.6.168.101"}}},
 			Pins:   []v1alpha1.Pin{{Address: "10.6.168.101", Pod: "default/web-0", Interface: "eth0"}},

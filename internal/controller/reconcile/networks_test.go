@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 )
@@ -15,7 +14,7 @@ func TestLargeNetworkIsAStubThatKeepsEachDigest(t *testing.T) {
 	sizeOf := Digest(networks, func(n *nadv1.NetworkAttachmentDefinition) int { return len(n.Spec.Config) })
 	nameOf := Digest(networks, func(n *nadv1.NetworkAttachmentDefinition) string { return n.Name })
 	for size, isStub := range map[int]bool{10: false, bounded.CachedBytes: true} {
-		stored := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Name: "lan", Generation: 1}}
+		stored := &nadv1.NetworkAttachmentDefinition{Name: "lan", Generation: 1}
 		stored.Spec.Config = strings.Repeat("x", size)
 		n := networks.Decode(stored)
 		if (n.Generation == 0) != isStub || (n.Spec.Config == "") != isStub || sizeOf(n) != size || nameOf(n) != "lan" {

@@ -53,7 +53,7 @@ type namedBlocks []string
 func (n namedBlocks) List(context.Context, metav1.ListOptions) (*v1alpha1.IPBlockList, error) {
 	var list v1alpha1.IPBlockList
 	for _, name := range n {
-		list.Items = append(list.Items, v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		list.Items = append(list.Items, v1alpha1.IPBlock{Name: name})
 	}
 	return &list, nil
 }

@@ -33,7 +33,7 @@ func decodeStatefulSet(stored *appsv1.StatefulSet) *StatefulSet {
 
 // Invalidate marks a StatefulSet that could not be decoded. It retains all addresses.
 func (s *StatefulSet) Invalidate(reason error) {
-	s.Retention = identity.StatefulSetRetention{UID: string(s.UID), RetentionPolicy: identity.RetentionPolicy{WhenScaled: true, WhenDeleted: true}}
+	s.Retention = identity.StatefulSetRetention{UID: string(s.UID), WhenScaled: true, WhenDeleted: true}
 	s.PolicyFault = reason.Error()
 }
 

@@ -38,7 +38,7 @@ func TestRefusedPodGetsOneShortEventAndNoTenantCanKeepItFromIt(t *testing.T) {
 		write := func(namespace, ofNamespace, pod, reason, message string) {
 			written++
 			c.Put("events", &corev1.Event{
-				ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprint("e", written)}, Type: corev1.EventTypeWarning, Reason: reason, Message: message,
+				Namespace: namespace, Name: fmt.Sprint("e", written), Type: corev1.EventTypeWarning, Reason: reason, Message: message,
 				InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: ofNamespace, Name: pod}, Source: corev1.EventSource{Host: "worker"},
 			})
 		}

@@ -88,7 +88,7 @@ type Origin struct {
 
 // NewPool returns the addresses and the origin of a SpiderIPPool. The error says why the pool is invalid.
 func NewPool(stored *v2beta1.SpiderIPPool) (pool Pool, err error) {
-	pool = Pool{Name: stored.Name, Parts: stored.Spec.PerNode, Origin: Origin{Subnet: stored.Labels[application.LabelSubnet]}, Stored: stored}
+	pool = Pool{Name: stored.Name, Parts: stored.Spec.PerNode, Subnet: stored.Labels[application.LabelSubnet], Stored: stored}
 	if application.IsAutomatic(stored) {
 		pool.Application = application.KeyOfPool(stored).Application.String()
 	}

@@ -41,14 +41,14 @@ func good() *stored {
 			},
 		},
 		Pods:         []*corev1.Pod{pod("web-0", "pod-0", "a", "10.6.0.1", "StatefulSet", "web"), pod("front", "pod-f", "b", "10.6.0.3"), agent},
-		StatefulSets: []*appsv1.StatefulSet{{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}, Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}}},
+		StatefulSets: []*appsv1.StatefulSet{{Namespace: "ns", Name: "web", Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}}},
 		Endpoints: []*v2beta1.SpiderEndpoint{
 			endpoint("web-0", "pod-0", "a", "StatefulSet", "10.6.0.1/16"),
 			endpoint("web-1", "pod-1", "b", "StatefulSet", "10.6.0.2/16"),
 			endpoint("front", "pod-f", "b", "Deployment", "10.6.0.3/16"),
 		},
 		Pools: []*v2beta1.SpiderIPPool{{
-			ObjectMeta: metav1.ObjectMeta{Name: "pool"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.10"}},
+			Name: "pool", Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1-10.6.0.10"}},
 			Status: v2beta1.IPPoolStatus{
 				AllocatedIPCount: new(int64(3)), TotalIPCount: new(int64(10)),
 				Conditions: []metav1.Condition{{Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue}},
@@ -59,7 +59,7 @@ func good() *stored {
 			netip.MustParseAddr("10.6.0.2"): {Pod: "ns/web-1", PodUID: "pod-1"},
 			netip.MustParseAddr("10.6.0.3"): {Pod: "ns/front", PodUID: "pod-f"},
 		},
-		Blocks: []*v1alpha1.IPBlock{{ObjectMeta: metav1.ObjectMeta{Name: "10.6.0.0-28"}, Spec: v1alpha1.IPBlockSpec{
+		Blocks: []*v1alpha1.IPBlock{{Name: "10.6.0.0-28", Spec: v1alpha1.IPBlockSpec{
 			CIDR: "10.6.0.0/28",
 			Leases: []v1alpha1.Lease{
 				{Node: "a", NodeUID: "node-a", Addresses: []string{"10.6.0.1"}},
@@ -196,7 +196,7 @@ type breach struct {
 func divideAmongNodes(s *stored, numbers ...string) {
 	s.Pools[0].Spec = v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", PerNode: &v2beta1.PerNode{PrefixLength: 17}}
 	for i, number := range numbers {
-		s.Nodes[i].Object = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: s.Nodes[i].Name, Labels: map[string]string{v2beta1.LabelNodeNumber: number}}}
+		s.Nodes[i].Object = &corev1.Node{Name: s.Nodes[i].Name, Labels: map[string]string{v2beta1.LabelNodeNumber: number}}
 	}
 }
 
@@ -220,7 +220,7 @@ func breaches() []breach {
 			s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, NetworkNamespace{Path: "/var/run/netns/old", Addresses: s.Nodes[0].Namespaces[0].Addresses})
 		}},
 		{"a pod from before Multus on a node with CRI-O", "a pod survives a restart of CRI-O", func(s *stored) {
-			s.Nodes[0].Object = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{ContainerRuntimeVersion: "cri-o://1.34.1"}}}
+			s.Nodes[0].Object = &corev1.Node{Name: "a", Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{ContainerRuntimeVersion: "cri-o://1.34.1"}}}
 			s.Pods[2].Spec.Containers[0].Image = "multus"
 		}},
 		{"a pod with the address of a node", "no pod has a host's address", func(s *stored) {

@@ -35,8 +35,8 @@ func TestPodsFromBeforeMultusAreNamedOnNodesWithCRIO(t *testing.T) {
 		node.Name = "a"
 		s := stored{Nodes: []Host{{Name: "a", Object: &node}}}
 		for _, text := range test.pods {
-			pod := corev1.Pod{Spec: corev1.PodSpec{NodeName: "a"}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}
-			pod.Namespace = "shop"
+			pod := corev1.Pod{Spec: corev1.PodSpec{NodeName: "a"}, Status: corev1.PodStatus{Phase: corev1.PodRunning},
+				Namespace: "shop"}
 			if err := yaml.Unmarshal([]byte(text), &pod); err != nil {
 				t.Fatal(err)
 			}

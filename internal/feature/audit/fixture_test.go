@@ -52,7 +52,7 @@ func (c *stored) snapshot() Snapshot {
 		s.SetPools(c.Pools)
 	}
 	for _, n := range c.Nodes {
-		s.Nodes = append(s.Nodes, cmp.Or(n.Object, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name, UID: types.UID(n.UID)}}))
+		s.Nodes = append(s.Nodes, cmp.Or(n.Object, &corev1.Node{Name: n.Name, UID: types.UID(n.UID)}))
 	}
 	if c.fromStatus {
 		s.SetHostsFromPodStatus()
@@ -68,9 +68,9 @@ func (c *stored) violations() []Violation { return FindViolations(c.snapshot()) 
 // pod returns a running pod. owner is the kind and the name of its controller.
 func pod(name, uid, node, address string, owner ...string) *corev1.Pod {
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(uid)},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c"}}},
-		Status:     corev1.PodStatus{Phase: corev1.PodRunning, PodIP: address, PodIPs: []corev1.PodIP{{IP: address}}},
+		Namespace: "ns", Name: name, UID: types.UID(uid),
+		Spec:   corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c"}}},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIP: address, PodIPs: []corev1.PodIP{{IP: address}}},
 	}
 	if owner != nil {
 		p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: owner[0], Name: owner[1], Controller: new(true)}}
@@ -82,7 +82,7 @@ func pod(name, uid, node, address string, owner ...string) *corev1.Pod {
 }
 
 func endpoint(pod, uid, node, kind, address string) *v2beta1.SpiderEndpoint {
-	e := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: pod}, Status: v2beta1.EndpointStatus{
+	e := &v2beta1.SpiderEndpoint{Namespace: "ns", Name: pod, Status: v2beta1.EndpointStatus{
 		OwnerControllerType: kind,
 		Current:             v2beta1.EndpointPod{UID: uid, Node: node, IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: address, IPv4Pool: "pool"}}},
 	}}

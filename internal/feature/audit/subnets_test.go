@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetview"
@@ -14,8 +12,8 @@ import (
 
 func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
 	pool := &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "auto", Labels: map[string]string{application.LabelName: "web"}},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1"}},
+		Name: "auto", Labels: map[string]string{application.LabelName: "web"},
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.0.1"}},
 	}
 	s := good() // Its block leases the addresses up to 10.6.0.4.
 	s.Subnets, s.Endpoints = &subnetview.Cluster{Pools: map[string]*v2beta1.SpiderIPPool{"pool": pool}}, nil
@@ -30,7 +28,7 @@ func TestAddressOutsideItsAutomaticPoolIsFoundWhileItIsLeased(t *testing.T) {
 
 // addSubnet makes the pool of a good snapshot an automatic pool of the subnet lan.
 func addSubnet(s *stored) *subnetview.Cluster {
-	web := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}}
+	web := &subnetdemand.Workload{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: "ns", Name: "web"}
 	pool := subnetdemand.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
 	pool.Name, pool.Spec.Subnet, pool.Spec.IPs = "pool", "10.6.0.0/16", v2beta1.Ranges{"10.6.0.1-10.6.0.10"}
 	s.Subnets = &subnetview.Cluster{

@@ -273,7 +273,7 @@ func TestControllerCanWriteNoSliceButItsOwn(t *testing.T) {
 	s.createService("selecting", net1OfDB, selectsPods)
 	client := apitest.Must[*cluster.Client](t)(cluster.New(s.controllerConfig(), nil)).Kube().EndpointSlices(s.namespace)
 	sliceFor := func(name string) *discoveryv1.EndpointSlice {
-		p := publication{service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: name, UID: "u"}}}
+		p := publication{service: &corev1.Service{Namespace: s.namespace, Name: name, UID: "u"}}
 		return p.newSlice(sliceName(name, "x", corev1.IPv4Protocol), &discoveryv1.EndpointSlice{}, corev1.IPv4Protocol)
 	}
 	own := sliceFor("db-lan")

@@ -79,7 +79,7 @@ func (s *writtenSlice) DeepCopyObject() runtime.Object {
 
 // digestOf returns a hash of the fields that this package writes.
 func digestOf(s *discoveryv1.EndpointSlice) [sha256.Size]byte {
-	content := discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Labels: s.Labels, OwnerReferences: s.OwnerReferences}, Ports: s.Ports, Endpoints: s.Endpoints}
+	content := discoveryv1.EndpointSlice{Labels: s.Labels, OwnerReferences: s.OwnerReferences, Ports: s.Ports, Endpoints: s.Endpoints}
 	encoded, _ := content.Marshal() // The generated encoder sorts maps, and cannot fail for these fields.
 	return sha256.Sum256(encoded)
 }

@@ -79,7 +79,7 @@ func TestDecodedFormsKeepNoLargeField(t *testing.T) {
 	listed, slice := &metav1.PartialObjectMetadata{ObjectMeta: large}, &discoveryv1.EndpointSlice{ObjectMeta: large, Ports: make([]discoveryv1.EndpointPort, 20000)}
 	slimServiceMetadata(listed)
 	slimSourceSlice(slice)
-	written := decodeWrittenSlice(&discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Labels: large.Labels}})
+	written := decodeWrittenSlice(&discoveryv1.EndpointSlice{Labels: large.Labels})
 	for _, form := range []any{source, decodeService(service), listed, slice, written} {
 		if encoded, err := json.Marshal(form); err != nil || len(encoded) > 500 {
 			t.Errorf("%T has %d bytes: %v", form, len(encoded), err)
@@ -152,9 +152,9 @@ func FuzzServiceAnnotations(f *testing.F) {
 	f.Add("a,b in (c)", "net1", "", "endpoints-of")
 	f.Add("db", "", strings.Repeat("a,", bounded.ServiceAnnotationBytes), "")
 	f.Fuzz(func(t *testing.T, source, ifname, pools, key string) {
-		stored := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "db-lan", Annotations: map[string]string{
+		stored := &corev1.Service{Name: "db-lan", Annotations: map[string]string{
 			key[:min(len(key), 317)]: "", sourceAnnotation: source, interfaceAnnotation: ifname, poolAnnotation: pools,
-		}}}
+		}}
 		s := decodeService(stored)
 		_, asSource := decodeSource(stored.Name, stored)
 		for _, p := range slices.Concat(s.obstacles, s.warnings, asSource) {

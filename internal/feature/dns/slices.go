@@ -88,7 +88,7 @@ func (p publication) newSlice(name string, original *discoveryv1.EndpointSlice, 
 	}
 	owner := metav1.OwnerReference{APIVersion: "v1", Kind: "Service", Name: p.service.Name, UID: p.service.UID, Controller: new(true)}
 	return &discoveryv1.EndpointSlice{
-		ObjectMeta:  metav1.ObjectMeta{Namespace: p.service.Namespace, Name: name, Labels: labels, OwnerReferences: []metav1.OwnerReference{owner}},
+		Namespace: p.service.Namespace, Name: name, Labels: labels, OwnerReferences: []metav1.OwnerReference{owner},
 		AddressType: discoveryv1.AddressType(family),
 		Ports:       translatePorts(p.service, p.sourceService, original.Ports),
 	}

@@ -62,7 +62,7 @@ func (r *reconciler) updateEvent(ctx context.Context, policy *networkPolicy, nex
 func writeEvent(ctx context.Context, client *kube.Clients, policy *networkPolicy, eventType, reason, message string) error {
 	now := metav1.Now()
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Namespace: policy.Namespace, Name: "holdfast." + string(policy.UID)},
+		Namespace: policy.Namespace, Name: "holdfast." + string(policy.UID),
 		InvolvedObject: corev1.ObjectReference{
 			APIVersion: networkingv1.SchemeGroupVersion.String(), Kind: "NetworkPolicy", Namespace: policy.Namespace, Name: policy.Name, UID: policy.UID,
 		},

@@ -98,12 +98,12 @@ func (n *tenant) countRequests(text string) int {
 
 func (n *tenant) neighbour(suffix string) *tenant {
 	other := &tenant{T: n.T, config: n.config, api: n.api, namespace: n.namespace + suffix, lastHost: n.lastHost, watches: map[string]int{}}
-	n.must(n.api.Kube().Namespaces().Create(n.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: other.namespace}}, metav1.CreateOptions{}))
+	n.must(n.api.Kube().Namespaces().Create(n.Context(), &corev1.Namespace{Name: other.namespace}, metav1.CreateOptions{}))
 	return other
 }
 
 func (n *tenant) network(name, config string) {
-	definition := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: config}}
+	definition := &nadv1.NetworkAttachmentDefinition{Name: name, Spec: nadv1.NetworkAttachmentDefinitionSpec{Config: config}}
 	networks := n.api.Kube().Networks("kube-system")
 	n.must(networks.Create(n.Context(), definition, metav1.CreateOptions{}))
 	n.Cleanup(func() { n.must(nil, networks.Delete(context.WithoutCancel(n.Context()), name, metav1.DeleteOptions{})) })
@@ -111,7 +111,7 @@ func (n *tenant) network(name, config string) {
 
 // policy creates a policy that ends with the test. selector is YAML.
 func (n *tenant) policy(name, selector string) {
-	p := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	p := &networkingv1.NetworkPolicy{Name: name}
 	n.must(nil, yaml.UnmarshalStrict([]byte(selector), &p.Spec.PodSelector))
 	policies := n.api.Kube().NetworkPolicies(n.namespace)
 	n.must(policies.Create(n.Context(), p, metav1.CreateOptions{}))

@@ -36,9 +36,8 @@ type pod struct {
 }
 
 func decodePod(stored *corev1.Pod, clusterNetwork string) *pod {
-	p := &pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: stored.Namespace, Name: stored.Name, UID: stored.UID, ResourceVersion: stored.ResourceVersion, Labels: bounded.PodLabels(stored.Labels),
-	}}
+	p := &pod{
+		Namespace: stored.Namespace, Name: stored.Name, UID: stored.UID, ResourceVersion: stored.ResourceVersion, Labels: bounded.PodLabels(stored.Labels)}
 	p.machine, _ = identity.VirtualMachineNameOf(stored)
 	networks := map[string]string{cluster.FirstInterface: ""}
 	maps.Copy(networks, selection.NamedNetworks(stored, clusterNetwork))

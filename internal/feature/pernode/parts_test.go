@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -42,7 +41,7 @@ func TestAddressHasTheNumberOfItsPart(t *testing.T) {
 func TestNodeWithoutAUsablePartHasAReason(t *testing.T) {
 	pool := divide(t, "10.6.0.0/23", 24, "10.6.1.0-10.6.1.255")
 	for label, want := range map[string]string{"0": "", "1": "leaves no address of 10.6.1.0/24", "2": "has number 1", "-1": "no number", "": "no number"} {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v2beta1.LabelNodeNumber: label}}}
+		node := &corev1.Node{Labels: map[string]string{v2beta1.LabelNodeNumber: label}}
 		if got := pool.WhyMissing(node); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("number %q: %q, want %q", label, got, want)
 		}

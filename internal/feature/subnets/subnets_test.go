@@ -31,8 +31,8 @@ import (
 // newSubnet returns the SpiderSubnet lan with its defaults.
 func newSubnet(network string, ips ...string) *v2beta1.SpiderSubnet {
 	s := &v2beta1.SpiderSubnet{
-		ObjectMeta: metav1.ObjectMeta{Name: "lan", UID: "lan", Labels: map[string]string{admission.LabelSubnetCIDR: strings.NewReplacer(".", "-", "/", "-").Replace(network)}},
-		Spec:       v2beta1.SubnetSpec{Subnet: network, IPs: ips},
+		Name: "lan", UID: "lan", Labels: map[string]string{admission.LabelSubnetCIDR: strings.NewReplacer(".", "-", "/", "-").Replace(network)},
+		Spec: v2beta1.SubnetSpec{Subnet: network, IPs: ips},
 	}
 	s.Spec.IPVersion = new(s.Spec.AsPool().Family())
 	return s
@@ -41,13 +41,13 @@ func newSubnet(network string, ips ...string) *v2beta1.SpiderSubnet {
 // newPool returns a pool with the label of the SpiderSubnet lan.
 func newPool(name, network string, ips ...string) v2beta1.SpiderIPPool {
 	return v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{application.LabelSubnet: "lan"}},
-		Spec:       v2beta1.IPPoolSpec{Subnet: network, IPs: ips},
+		Name: name, Labels: map[string]string{application.LabelSubnet: "lan"},
+		Spec: v2beta1.IPPoolSpec{Subnet: network, IPs: ips},
 	}
 }
 
 func newAutomaticPool(apiVersion, kind, name, subnet string, ips ...string) v2beta1.SpiderIPPool {
-	w := &subnetdemand.Workload{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
+	w := &subnetdemand.Workload{APIVersion: apiVersion, Kind: kind, Namespace: "shop", Name: name}
 	p := subnetdemand.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
 	p.Name, p.Spec.Subnet, p.Spec.IPs = name, "10.6.0.0/24", ips
 	return *p

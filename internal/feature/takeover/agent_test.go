@@ -81,7 +81,7 @@ func (s *spiderpool) violations(t *testing.T) (found string) {
 	snapshot.AddEndpoints(stored.Endpoints)
 	snapshot.SetPools(stored.Pools)
 	for _, name := range []string{"spider-control-plane", "spider-worker"} {
-		snapshot.Nodes = append(snapshot.Nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}})
+		snapshot.Nodes = append(snapshot.Nodes, &corev1.Node{Name: name, UID: types.UID(name)})
 	}
 	snapshot.SetHostsFromPodStatus()
 	for i := range snapshot.Hosts {
@@ -118,7 +118,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 	ctx, resign := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		o := manager.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "first", History: filepath.Join(t.TempDir(), "history")}}
+		o := manager.Options{Namespace: "kube-system", PodName: "first", History: filepath.Join(t.TempDir(), "history")}
 		done <- manager.Run(ctx, s.config, o, daemon.DefaultConfig(), slog.New(slog.NewTextHandler(&logged, nil)))
 	}()
 	apitest.Eventually(t, func() string {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -24,7 +23,7 @@ func TestNetworkWhoseFirstPluginChangesIsNamedInBothDirections(t *testing.T) {
 		"cniType: ipvlan, ipvlan: {" + bond + "}":                                false,
 		"cniType: ovs, ovs: {bridge: br0}, disableIPAM: true":                    false,
 	} {
-		n := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "v"}}
+		n := v2beta1.SpiderMultusConfig{Namespace: "n", Name: "v"}
 		if err := yaml.UnmarshalStrict([]byte("{"+spec+"}"), &n.Spec); err != nil {
 			t.Fatal(err)
 		}

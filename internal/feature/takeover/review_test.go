@@ -4,20 +4,18 @@ import (
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/takeover"
 )
 
 func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 	pool := func(name string, labels map[string]string, ips ...string) *v2beta1.SpiderIPPool {
-		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips}}
+		return &v2beta1.SpiderIPPool{Name: name, Labels: labels, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips}}
 	}
-	vlan := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "vlan"}}
+	vlan := v2beta1.SpiderMultusConfig{Namespace: "n", Name: "vlan"}
 	vlan.Spec.CNIType = v2beta1.CNITypeVlan
-	vlan.Spec.Vlan = &v2beta1.VlanNetwork{SubInterface: v2beta1.SubInterface{Master: []string{"eth0"}}, VlanMode: "auto"}
-	wrong := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "wrong"}}
+	vlan.Spec.Vlan = &v2beta1.VlanNetwork{Master: []string{"eth0"}, VlanMode: "auto"}
+	wrong := v2beta1.SpiderMultusConfig{Namespace: "n", Name: "wrong"}
 	wrong.Spec.CNIType = v2beta1.CNITypeMacvlan
 	c := takeover.ClusterSnapshot{
 		Version: "v1.30.9+k3s1", Blocks: 1, Settings: settingsOf(t, ""),
@@ -105,7 +103,7 @@ func TestReportIsTextWhateverTheClusterSays(t *testing.T) {
 func TestReturnToSpiderpoolNamesRoutesWithoutGw(t *testing.T) {
 	pool := func(name, gw string) *v2beta1.SpiderIPPool {
 		spec := v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", Routes: []v2beta1.Route{{Dst: "10.7.0.0/16", Gw: gw}}}
-		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
+		return &v2beta1.SpiderIPPool{Name: name, Spec: spec}
 	}
 	found := takeover.ReviewReturnToSpiderpool(&takeover.ClusterSnapshot{Pools: []*v2beta1.SpiderIPPool{pool("with", "10.6.0.2"), pool("without", "")}})
 	if len(found) != 1 || found[0].Result != takeover.FindingUnsupported || found[0].Object != "SpiderIPPool without" {

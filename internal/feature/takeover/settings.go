@@ -60,9 +60,7 @@ func ReadSubnetSettings(file []byte) (SubnetSettings, error) {
 		enabled = enabled && *older
 	}
 	return SubnetSettings{
-		Settings: application.Settings{
-			EnableSubnets: enabled, EnableAutomaticPools: enabled && auto.Enable, SpareAddresses: auto.DefaultRedundantIPNumber, OperatorKinds: &auto.Owners,
-		},
+		EnableSubnets: enabled, EnableAutomaticPools: enabled && auto.Enable, SpareAddresses: auto.DefaultRedundantIPNumber, OperatorKinds: &auto.Owners,
 		NoIPv4: !v.IPAM.EnableIPv4, NoIPv6: !v.IPAM.EnableIPv6,
 	}, nil
 }

@@ -143,10 +143,10 @@ func reviewSubnetPlans(c *ClusterSnapshot, workloads []*subnetdemand.Workload, b
 		Pools: c.Pools, Workloads: workloads, Usage: usageOfAddresses(c), Now: c.ReadAt,
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.Settings.NoIPv4, NoIPv6: c.Settings.NoIPv6,
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, false }, // Spiderpool's subnets select no namespaces.
-		Catalog: subnetdemand.Catalog{MembersOf: subnetdemand.IndexMembers(byID), FindWorkload: func(id application.ID) (*subnetdemand.Workload, bool) {
+		MembersOf:       subnetdemand.IndexMembers(byID), FindWorkload: func(id application.ID) (*subnetdemand.Workload, bool) {
 			_, isListed := c.Settings.KindOf(id)
 			return byID[id], isListed
-		}},
+		},
 	}
 	for _, s := range c.Subnets {
 		state.Name, state.Subnet = s.Name, s

@@ -146,7 +146,7 @@ func selectsAdoptedPools(t *testing.T, c *takeover.ClusterSnapshot) {
 		pod := c.Pods[i]
 		pools := apitest.Must[selection.SelectedPools](t)(selection.Select(selection.Input{
 			Sources: feature.PoolSources(),
-			Pod:     pod, Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: pod.Namespace}}, Node: &corev1.Node{},
+			Pod:     pod, Namespace: &metav1.PartialObjectMetadata{Name: pod.Namespace}, Node: &corev1.Node{},
 			Interface: "eth0", Pools: poolList(c.Pools), EnableIPv4: true, EnableIPv6: true,
 		}))
 		for _, pool := range slices.Concat(pools.IPv4, pools.IPv6) {

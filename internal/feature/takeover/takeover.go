@@ -142,7 +142,7 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 
 func wrapMessage(message string) (lines []string) {
 	line := ""
-	for _, word := range strings.Fields(message) {
+	for word := range strings.FieldsSeq(message) {
 		if line != "" && len(line)+len(word) >= messageColumnWidth {
 			lines, line = append(lines, line), ""
 		}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -30,7 +29,7 @@ type sandbox struct {
 }
 
 func (s *sandbox) namesNetworks() bool {
-	return selection.NamesNetworks(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: s.annotations}})
+	return selection.NamesNetworks(&corev1.Pod{Annotations: s.annotations})
 }
 
 // judge decides on the sandboxes that lack the networks which they name.

@@ -61,7 +61,7 @@ type restarter struct {
 }
 
 func newRestarter(o Options) *restarter {
-	return &restarter{Options: o, judge: judge{restarts: map[string]restarts{}}}
+	return &restarter{Options: o, restarts: map[string]restarts{}}
 }
 
 func (r *restarter) step(ctx context.Context, now time.Time) error {

@@ -54,8 +54,8 @@ type node struct {
 func newNode(t *testing.T) *node {
 	n := &node{t: t, installed: time.Now().Add(-time.Hour)}
 	n.pod = &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db", UID: "uid", Annotations: map[string]string{networks: "lan"}},
-		Spec:       corev1.PodSpec{RestartPolicy: corev1.RestartPolicyAlways, TerminationGracePeriodSeconds: new(int64(7))},
+		Namespace: "shop", Name: "db", UID: "uid", Annotations: map[string]string{networks: "lan"},
+		Spec: corev1.PodSpec{RestartPolicy: corev1.RestartPolicyAlways, TerminationGracePeriodSeconds: new(int64(7))},
 	}
 	n.sandbox = &cri.PodSandbox{
 		Id: "a1", Metadata: &cri.PodSandboxMetadata{Namespace: "shop", Name: "db", Uid: "uid"},
@@ -126,7 +126,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case n.isAPIAway:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case name == "holdfast":
-		json.NewEncoder(w).Encode(appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(n.installed)}})
+		json.NewEncoder(w).Encode(appsv1.DaemonSet{CreationTimestamp: metav1.NewTime(n.installed)})
 	case name == "db" && n.pod != nil:
 		json.NewEncoder(w).Encode(n.pod)
 	default:

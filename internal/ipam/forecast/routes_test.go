@@ -17,7 +17,7 @@ func TestDefaultRouteCompetesUnlessTheFirstInterfaceIsKnownToHaveNone(t *testing
 		}
 		return n
 	}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}}
+	pod := &corev1.Pod{Namespace: "shop", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}
 	for name, test := range map[string]struct {
 		first    v2beta1.IPPoolSpec
 		competes bool

@@ -53,7 +53,7 @@ func (a *NamespaceAccessChecker) NamespaceMayUse(ctx context.Context, namespace 
 	if a.Pools == nil {
 		pools := []*v2beta1.SpiderIPPool{}
 		err := kube.ForEachListed(ctx, a.Cluster.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
-			pools = append(pools, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Labels: p.Labels}, Spec: p.Spec})
+			pools = append(pools, &v2beta1.SpiderIPPool{Labels: p.Labels, Spec: p.Spec})
 		})
 		if err != nil {
 			return false, fmt.Errorf("list pools: %w", err)

@@ -66,7 +66,7 @@ func accessTo(t *testing.T, pool *v2beta1.SpiderIPPool, code int) (*holder.Names
 		defer mu.Unlock()
 		last := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
 		read = append(read, last)
-		shop := corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"team": "red"}}}
+		shop := corev1.Namespace{Name: "shop", Labels: map[string]string{"team": "red"}}
 		w.Header().Set("Content-Type", "application/json")
 		var answer any = shop
 		switch {
@@ -145,9 +145,9 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 		"the name of a claim's pin": {"a", "lan", `[{"interface":"kind:IPAMClaim","ips":["10.7.0.1"]}]`, "eth0 10.6.0.1 false, unknown 10.7.0.1 true"},
 	} {
 		pod, _ := holder.PodOf(&corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "front", Annotations: map[string]string{
+			Namespace: "shop", Name: "front", Annotations: map[string]string{
 				"k8s.v1.cni.cncf.io/networks": test.networks, "k8s.v1.cni.cncf.io/network-status": test.status,
-			}},
+			},
 			Spec: corev1.PodSpec{NodeName: test.node}, Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.0.1"}}},
 		})
 		var got []string
@@ -163,7 +163,7 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 // Spiderpool sets no spec.namespaceName in its automatic pools.
 func TestAdoptedAutomaticPoolIsOpenOnlyToTheNamespaceOfItsApplication(t *testing.T) {
 	pool := poolFor("10.6.0.1-10.6.0.9", "")
-	pool.Labels = subnetdemand.NewPool(&subnetdemand.Workload{ObjectMeta: metav1.ObjectMeta{Namespace: "bank", Name: "web"}}, application.Use{}).Labels
+	pool.Labels = subnetdemand.NewPool(&subnetdemand.Workload{Namespace: "bank", Name: "web"}, application.Use{}).Labels
 	access, _ := accessTo(t, pool, http.StatusOK)
 	for namespace, want := range map[string]bool{"bank": true, "shop": false} {
 		if got, err := access.NamespaceMayUse(t.Context(), namespace, addr); err != nil || got != want {

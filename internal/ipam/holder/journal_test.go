@@ -9,7 +9,6 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -57,9 +56,9 @@ func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
 // What an earlier sandbox of the pod had on one interface, a later one may have
 // on another, and the endpoint may not say so yet.
 func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", Annotations: map[string]string{
+	pod := &corev1.Pod{UID: "u", Annotations: map[string]string{
 		nadv1.NetworkStatusAnnot: `[{"interface":"eth0","default":true,"ips":["10.0.0.1"]},{"interface":"net1","ips":["10.0.0.2"]}]`,
-	}}}
+	}}
 	pod.Status.PodIPs = []corev1.PodIP{{IP: "10.0.0.1"}}
 	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
 		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
@@ -84,7 +83,7 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 // What the status tells is of the last sandbox that was whole. The endpoint may be
 // of the next one, which waits for its other interfaces.
 func TestAddressOfALostJournalIsNotThatOfASandboxThatIsGone(t *testing.T) {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u"}}
+	pod := &corev1.Pod{UID: "u"}
 	pod.Status.PodIPs = []corev1.PodIP{{IP: "10.0.0.1"}}
 	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
 		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
@@ -148,7 +147,7 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 		c := journalEntryCandidate{endsWithPod: test.plain, listed: test.status, entry: lease.Entry{
 			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
 		}}
-		c.matchOwnerToPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})
+		c.matchOwnerToPin(&corev1.Pod{Name: "web-0"}, []lease.Block{b})
 		if got := EntryAgreesWithPins(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {
 			t.Errorf("%s: the pod has it %t, as its identity's %t; want %t, %t", name, got, c.entry.Sticky, test.want, test.sticky)
 		}
@@ -172,7 +171,7 @@ func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
 		if c.pinnedTo != "" {
 			b.Hold(addr, lease.Identity{Namespace: "tenant", Pod: c.pinnedTo, Interface: "eth0"})
 		}
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "tenant", Name: "p", UID: "u"}}
+		pod := &corev1.Pod{Namespace: "tenant", Name: "p", UID: "u"}
 		pod.Status.PodIPs = []corev1.PodIP{{IP: addr.String()}}
 		j := anyJournal()
 		j.Node, j.Blocks = node, []lease.Block{b}
@@ -198,9 +197,9 @@ func leasedBlock(t *testing.T, node lease.Node, addr netip.Addr) lease.Block {
 // annotatedPod returns a pod whose network-status annotation lists the address on net1. The pod's UID equals its name.
 func annotatedPod(name string, addr netip.Addr, phase corev1.PodPhase) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{
+		Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{
 			nadv1.NetworkStatusAnnot: `[{"interface":"net1","ips":["` + addr.String() + `"]}]`,
-		}},
+		},
 		Status: corev1.PodStatus{Phase: phase},
 	}
 }

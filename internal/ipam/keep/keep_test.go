@@ -29,19 +29,19 @@ func TestJudgement(t *testing.T) {
 		{"a pod that is being placed keeps its address", Facts{Pod: &Pod{}, OwnerWants: true}, Wanted},
 		{"a pod between two lives keeps its address", Facts{OwnerWants: true, Endpoint: endpoint("eth0", addr)}, Wanted},
 		{"a pod above the replica count keeps its address until it is gone", Facts{Pod: &Pod{}, Endpoint: endpoint("eth0", addr)}, UntilPodEnds},
-		{"the pod that is there uses another address", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", other))}, Released},
-		{"an earlier pod used another address", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: endpoint("eth0", other)}, UntilPodEnds},
-		{"the pod's other interface is placed already", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
-		{"the pod's other family is placed already", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", netip.MustParseAddr("fd00::1")))}, UntilPodEnds},
-		{"the pod has left it on another node", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "b"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, Released},
-		{"the pod is to take it over from another node", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "b"}}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", addr))}, Wanted},
-		{"an earlier pod has left it on another node", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "b"}}, OwnerWants: true, Endpoint: endpoint("net1", other)}, Released},
-		{"the node that leases it is to write the endpoint anew", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "b"}}, OwnerWants: true}, Wanted},
-		{"the pod is bound to no node yet", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: endpoint("net1", other)}, UntilPodEnds},
-		{"the pod is being placed on the node that leases it", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "a"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
-		{"the pod asks for no address there", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "a"}, Interfaces: []string{"net1"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, Released},
-		{"an earlier pod asked for none", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "a"}, Interfaces: []string{"net1"}}, OwnerWants: true, Endpoint: endpoint("net1", other)}, UntilPodEnds},
-		{"the pod is about to ask for one", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new", Node: "a"}, Interfaces: []string{"eth0", "net1"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
+		{"the pod that is there uses another address", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", other))}, Released},
+		{"an earlier pod used another address", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: endpoint("eth0", other)}, UntilPodEnds},
+		{"the pod's other interface is placed already", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
+		{"the pod's other family is placed already", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", netip.MustParseAddr("fd00::1")))}, UntilPodEnds},
+		{"the pod has left it on another node", Facts{Pod: &Pod{UID: "new", Node: "b"}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, Released},
+		{"the pod is to take it over from another node", Facts{Pod: &Pod{UID: "new", Node: "b"}, OwnerWants: true, Endpoint: of("new", endpoint("eth0", addr))}, Wanted},
+		{"an earlier pod has left it on another node", Facts{Pod: &Pod{UID: "new", Node: "b"}, OwnerWants: true, Endpoint: endpoint("net1", other)}, Released},
+		{"the node that leases it is to write the endpoint anew", Facts{Pod: &Pod{UID: "new", Node: "b"}, OwnerWants: true}, Wanted},
+		{"the pod is bound to no node yet", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: endpoint("net1", other)}, UntilPodEnds},
+		{"the pod is being placed on the node that leases it", Facts{Pod: &Pod{UID: "new", Node: "a"}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
+		{"the pod asks for no address there", Facts{Pod: &Pod{UID: "new", Node: "a", Interfaces: []string{"net1"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, Released},
+		{"an earlier pod asked for none", Facts{Pod: &Pod{UID: "new", Node: "a", Interfaces: []string{"net1"}}, OwnerWants: true, Endpoint: endpoint("net1", other)}, UntilPodEnds},
+		{"the pod is about to ask for one", Facts{Pod: &Pod{UID: "new", Node: "a", Interfaces: []string{"eth0", "net1"}}, OwnerWants: true, Endpoint: of("new", endpoint("net1", other))}, UntilPodEnds},
 		{"no StatefulSet wants it", Facts{Endpoint: endpoint("eth0", addr)}, Released},
 		{"no pod would follow a pin without pointer", Facts{OwnerWants: true}, Released},
 		{"the pointer names another address", Facts{OwnerWants: true, Endpoint: endpoint("eth0", other)}, Released},
@@ -58,7 +58,7 @@ func TestAddressIsRetainedAsItsStatefulSetAsks(t *testing.T) {
 	endpoint := func(after string) *lease.Endpoint {
 		return &lease.Endpoint{RetainedAfter: after, Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: pin.Addr}}}
 	}
-	scaled := identity.StatefulSetRetention{UID: "a", RetentionPolicy: identity.RetentionPolicy{WhenScaled: true}}
+	scaled := identity.StatefulSetRetention{UID: "a", WhenScaled: true}
 	for _, test := range []struct {
 		name string
 		Facts
@@ -89,9 +89,9 @@ func TestPinOfNobodysLeaseIsKeptForWhoPointsToItOnly(t *testing.T) {
 		Facts
 		want Verdict
 	}{
-		{"the node that placed it is gone", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true}, Released},
-		{"the pod's endpoint names it", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}, OwnerWants: true, Endpoint: endpoint}, Wanted},
-		{"the pod is still there and not wanted", Facts{Pod: &Pod{PodAt: lease.PodAt{UID: "new"}}}, UntilPodEnds},
+		{"the node that placed it is gone", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true}, Released},
+		{"the pod's endpoint names it", Facts{Pod: &Pod{UID: "new"}, OwnerWants: true, Endpoint: endpoint}, Wanted},
+		{"the pod is still there and not wanted", Facts{Pod: &Pod{UID: "new"}}, UntilPodEnds},
 	} {
 		if got := Decide(pin, "", test.Facts); got != test.want {
 			t.Errorf("%s: verdict %d, want %d", test.name, got, test.want)
@@ -111,7 +111,7 @@ func TestPodThatDeclinesAnAddressReleasesItOnlyIfItDoesNotHaveIt(t *testing.T) {
 		"its agent has recorded the address":  {"new", true, Wanted},
 	} {
 		f := Facts{
-			OwnerWants: true, Pod: &Pod{PodAt: lease.PodAt{UID: "new"}, Declines: true, HasNoKeptAddress: c.hasNone},
+			OwnerWants: true, Pod: &Pod{UID: "new", Declines: true, HasNoKeptAddress: c.hasNone},
 			Endpoint: &lease.Endpoint{PodUID: c.endpointOf, Addresses: []lease.EndpointAddress{{Addr: pin.Addr}}},
 		}
 		if got := Decide(pin, "a", f); got != c.want {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestPoolListIsReadByInterface(t *testing.T) {
@@ -78,8 +77,7 @@ func TestWrongInputTellsWhereWhatAndHow(t *testing.T) {
 			in.Interface = test.ifname
 			in.Pod.Annotations[test.key] = test.value
 			_, err := Select(in)
-			var wrong *InputError
-			if !errors.As(err, &wrong) {
+			if _, ok := errors.AsType[*InputError](err); !ok {
 				t.Fatalf("the error is %v", err)
 			}
 			for _, want := range append(test.want, "wrong input: annotation "+test.key+" of the pod: ") {
@@ -185,7 +183,7 @@ func TestInterfacesOfAPodAreInTheirOrder(t *testing.T) {
 		`[{"interface":"x"}]`: nil,
 		"a,,b":                nil,
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{networksAnnotation: text}}}
+		pod := &corev1.Pod{Annotations: map[string]string{networksAnnotation: text}}
 		got, err := Interfaces(pod)
 		if !slices.Equal(want, got) || (err == nil) != (want != nil) {
 			t.Errorf("%q: %q, %v; want %q", text, got, err, want)

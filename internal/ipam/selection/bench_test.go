@@ -54,19 +54,19 @@ func input(pools int, annotation string) selection.Input {
 	for i := range pools {
 		name := fmt.Sprintf("pool-%d", i)
 		all[name] = &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.168.1-10.6.168.100"}},
+			Name: name,
+			Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.168.1-10.6.168.100"}},
 		}
 	}
 	all["pool-0"].Spec.Default = true
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-0"}}
+	pod := &corev1.Pod{Namespace: "shop", Name: "web-0"}
 	if annotation != "" {
 		pod.Annotations = map[string]string{selection.PoolAnnotation: annotation}
 	}
 	return selection.Input{
 		Pod:       pod,
-		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
-		Node:      &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1"}},
+		Namespace: &metav1.PartialObjectMetadata{Name: "shop"},
+		Node:      &corev1.Node{Name: "worker-1"},
 		Interface: "eth0", Pools: all, EnableIPv4: true, EnableIPv6: true,
 	}
 }

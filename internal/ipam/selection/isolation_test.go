@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestNetworkOfAnotherNamespaceIsRefusedUnlessItIsShared(t *testing.T) {
@@ -27,7 +26,7 @@ func TestNetworkOfAnotherNamespaceIsRefusedUnlessItIsShared(t *testing.T) {
 		{further, "lan", "net2", "has none for it"},
 		{further, "other/lan", "eth0", ""},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "a", Annotations: map[string]string{test.key: test.value}}}
+		pod := &corev1.Pod{Namespace: "team", Name: "a", Annotations: map[string]string{test.key: test.value}}
 		in := Input{Pod: pod, Interface: test.ifname}
 		if err := in.CheckNetwork(""); err != nil {
 			t.Errorf("%s: %s is refused without the setting: %v", test.key, test.value, err)

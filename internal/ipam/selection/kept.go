@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -133,7 +131,7 @@ func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
 			return pool
 		}
 	}
-	gone := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: k.Pool}, Spec: v2beta1.IPPoolSpec{Subnet: k.Subnet.String(), Gateway: k.Gateway.String()}}
+	gone := &v2beta1.SpiderIPPool{Name: k.Pool, Spec: v2beta1.IPPoolSpec{Subnet: k.Subnet.String(), Gateway: k.Gateway.String()}}
 	if h.staysInRoutedNetwork(k) {
 		gone.Annotations = map[string]string{v1alpha1.RoutedAnnotation: "true"}
 	}

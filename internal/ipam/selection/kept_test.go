@@ -4,8 +4,6 @@ import (
 	"net/netip"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -16,7 +14,7 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 	type network = selection.NetworkConfig
 	addr := netip.MustParseAddr("10.1.0.1")
 	poolOf := func(name, subnet, ips string) *v2beta1.SpiderIPPool {
-		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: v2beta1.Ranges{ips}}}
+		return &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: v2beta1.Ranges{ips}}}
 	}
 	old, renamedPool := poolOf("old", "10.1.0.0/24", "10.1.0.1"), poolOf("new", "10.1.0.0/24", "10.1.0.1")
 	near, far := poolOf("near", "10.1.0.0/24", "10.1.0.2"), poolOf("far", "10.2.0.0/24", "10.2.0.1")
@@ -90,7 +88,7 @@ func TestOnlyTheNodeMakesARequiredAddressBlockItsPod(t *testing.T) {
 		"preferred, on another node":   {"preferred", v2beta1.IPPoolSpec{NodeName: []string{"far"}}, false},
 		"required, in another network": {"required", v2beta1.IPPoolSpec{NodeName: []string{"far"}, MultusName: []string{"wan"}}, false},
 	} {
-		in := inputOnRack(map[string]string{selection.NodeAffinityAnnotation: c.mode}, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "old"}, Spec: c.spec})
+		in := inputOnRack(map[string]string{selection.NodeAffinityAnnotation: c.mode}, &v2beta1.SpiderIPPool{Name: "old", Spec: c.spec})
 		v := selection.NewHeir(in, &selection.SelectedPools{}).Judge(selection.KeptAddress{Addr: netip.MustParseAddr("10.1.0.1"), Standing: selection.Moved, Interface: "net1", Pool: "old"})
 		if v.Match != lease.NoMatch || (v.Blocks != nil) != c.blocks {
 			t.Errorf("%s: %+v", name, v)

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -13,9 +12,9 @@ import (
 
 func TestDecodedPodIsNotParsedAgain(t *testing.T) {
 	const networks = "k8s.v1.cni.cncf.io/networks"
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{
+	pod := &corev1.Pod{Namespace: "shop", Name: "web", Annotations: map[string]string{
 		networks: "lan", selection.AddressesAnnotation: `{"net1":["10.6.0.11"]}`,
-	}}}
+	}}
 	in := selection.Input{Pod: pod, Decoded: selection.DecodePod(pod, identity.AddressKeepingRules{}), Interface: "net1"}
 	pod.Annotations[networks], pod.Annotations[selection.AddressesAnnotation] = "{", "{"
 

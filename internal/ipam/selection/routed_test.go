@@ -2,6 +2,7 @@ package selection
 
 import (
 	"errors"
+	"maps"
 	"net/netip"
 	"strings"
 	"testing"
@@ -102,9 +103,7 @@ func TestEachInterfaceGetsOnlyPoolsOfItsKindOfLink(t *testing.T) {
 				continue
 			}
 			in := inputWithRoutedNetwork(t, at.ifname, at.plugin, append(c.defaults, "pods")...)
-			for key, value := range c.pod {
-				in.Pod.Annotations[key] = value
-			}
+			maps.Copy(in.Pod.Annotations, c.pod)
 			if in.Namespace.Annotations = c.namespace; c.net1 != "" {
 				in.Pod.Annotations[networksAnnotation] = "lan"
 			}
@@ -126,7 +125,7 @@ func TestRoutedNetworkWithoutAMarkedPoolSaysHowToMarkOne(t *testing.T) {
 		t.Errorf("with a default pool that is not marked: %v", err)
 	}
 	pool, _ := in.Pools.Get("fresh")
-	pool.Labels = application.PoolKey{Use: application.Use{Subnet: "apps"}, Application: application.NewID("apps/v1", "Deployment", "shop", "web")}.EmptyPool("apps/v1").Labels
+	pool.Labels = application.PoolKey{Subnet: "apps", Application: application.NewID("apps/v1", "Deployment", "shop", "web")}.EmptyPool("apps/v1").Labels
 	if command := MarkCommand(pool); !strings.Contains(command, "spidersubnet apps ") {
 		t.Errorf("an automatic pool is marked by %q", command)
 	}

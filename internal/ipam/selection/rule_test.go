@@ -18,8 +18,8 @@ import (
 // inputOnRack returns net1 of a pod on a node with the number 1, in a network that names the pool.
 func inputOnRack(annotations map[string]string, pool *v2beta1.SpiderIPPool) *selection.Input {
 	return &selection.Input{
-		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", Annotations: annotations}},
-		Node:      &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here", Labels: map[string]string{v2beta1.LabelNodeNumber: "1"}}},
+		Pod:       &corev1.Pod{Namespace: "shop", Name: "db-0", Annotations: annotations},
+		Node:      &corev1.Node{Name: "here", Labels: map[string]string{v2beta1.LabelNodeNumber: "1"}},
 		Namespace: &metav1.PartialObjectMetadata{}, Interface: "net1", Pools: forecast.PoolsByName{pool.Name: pool}, DefaultIPv4: []string{pool.Name},
 	}
 }

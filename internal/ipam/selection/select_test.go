@@ -57,7 +57,7 @@ func newStock(t *testing.T, more ...*v2beta1.SpiderIPPool) stock {
 }
 
 func pool4(name string, change ...func(*v2beta1.SpiderIPPool)) *v2beta1.SpiderIPPool {
-	p := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16"}}
+	p := &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16"}}
 	for _, c := range change {
 		c(p)
 	}
@@ -80,13 +80,11 @@ func matching(key, value string) *metav1.LabelSelector {
 // both IP versions.
 func newInput(t *testing.T, more ...*v2beta1.SpiderIPPool) Input {
 	return Input{
-		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "web-0", Labels: map[string]string{"app": "web"}, Annotations: map[string]string{},
-		}},
-		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{
-			Name: "shop", Labels: map[string]string{"team": "sales"}, Annotations: map[string]string{},
-		}},
-		Node:       &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1", Labels: map[string]string{"zone": "z1"}}},
+		Pod: &corev1.Pod{
+			Namespace: "shop", Name: "web-0", Labels: map[string]string{"app": "web"}, Annotations: map[string]string{}},
+		Namespace: &metav1.PartialObjectMetadata{
+			Name: "shop", Labels: map[string]string{"team": "sales"}, Annotations: map[string]string{}},
+		Node:       &corev1.Node{Name: "worker-1", Labels: map[string]string{"zone": "z1"}},
 		Interface:  "eth0",
 		Pools:      newStock(t, more...),
 		EnableIPv4: true, EnableIPv6: true,

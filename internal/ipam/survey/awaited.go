@@ -54,7 +54,7 @@ var ErrNoPool = errors.New("no pool has it")
 func (r Request) Check(pools []*v2beta1.SpiderIPPool, labels map[string]string, reservation func(netip.Addr) (string, bool)) error {
 	refusal := ErrNoPool
 	for _, pool := range pools {
-		in := selection.Input{Pod: r.awaitedPod(pool), Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}}, Reservation: reservation}
+		in := selection.Input{Pod: r.awaitedPod(pool), Namespace: &metav1.PartialObjectMetadata{Labels: labels}, Reservation: reservation}
 		switch reason := selection.MayHave(&in, selection.Requested, pool, r.Addr); {
 		case reason == "":
 			return nil
@@ -72,7 +72,7 @@ func (r Request) Check(pools []*v2beta1.SpiderIPPool, labels map[string]string, 
 // awaitedPod returns what is known of the pod that an endpoint awaits. An endpoint lacks the name of the pod's owner,
 // so the pod counts as one of the pool's application if kind and name allow that. Its agent checks the real pod.
 func (r Request) awaitedPod(pool *v2beta1.SpiderIPPool) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: r.Holder.Namespace, Name: r.Holder.Name}}
+	pod := &corev1.Pod{Namespace: r.Holder.Namespace, Name: r.Holder.Name}
 	owner, kind := application.KeyOfPool(pool).Application, r.OwnerKind
 	if kind == identity.OwnerKindOfBarePod { // The pod was orphaned.
 		kind = "StatefulSet"

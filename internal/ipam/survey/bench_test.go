@@ -51,7 +51,7 @@ func BenchmarkSurvey(b *testing.B) {
 			for i := range b.N {
 				s := New(c, identity.AddressKeepingRules{StatefulSets: true})
 				pool := &v2beta1.SpiderIPPool{
-					ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(name, i)}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/15", IPs: v2beta1.Ranges{ips}},
+					Name: fmt.Sprint(name, i), Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/15", IPs: v2beta1.Ranges{ips}},
 				}
 				if err := s.SurveyPool(b.Context(), pool, time.Now()); err != nil {
 					b.Fatal(err)
@@ -65,7 +65,7 @@ func BenchmarkSurvey(b *testing.B) {
 func settledPod(ctx context.Context, c *cluster.Client, i int, addr netip.Addr) error {
 	env := corev1.EnvVar{Name: "SETTINGS", Value: strings.Repeat("setting=value ", 250)}
 	p, err := c.Kube().Pods("default").Create(ctx, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%d", i)},
+		Name: fmt.Sprintf("web-%d", i),
 		Spec: corev1.PodSpec{
 			NodeName: fmt.Sprintf("node-%d", i%200), Containers: []corev1.Container{{Name: "c", Image: "nginx", Env: []corev1.EnvVar{env}}},
 		},

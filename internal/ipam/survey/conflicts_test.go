@@ -24,9 +24,9 @@ func conflictsAmong(stored []*corev1.Pod, records []lease.Endpoint, namespaces .
 	for _, e := range records {
 		endpoints = append(endpoints, holder.EndpointFromRecord(e))
 	}
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "lan"},
+	pool := &v2beta1.SpiderIPPool{Name: "lan",
 		Spec: v2beta1.IPPoolSpec{Subnet: "10.0.0.0/24", Gateway: "10.0.0.254", IPs: v2beta1.Ranges{"10.0.0.1-10.0.0.9"}, NamespaceName: namespaces}}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: "10.0.0.200"}}}}
+	node := &corev1.Node{Name: "n", Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: "10.0.0.200"}}}}
 	return FindUsers(pods, endpoints).Conflicts([]*v2beta1.SpiderIPPool{pool}, []*corev1.Node{node}, nil)
 }
 

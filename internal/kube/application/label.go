@@ -83,7 +83,7 @@ func KeyOfPool(pool *v2beta1.SpiderIPPool) PoolKey {
 	l := pool.Labels
 	return PoolKey{
 		Application: NewID(APIVersionOfPool(pool), l[labelKind], l[labelNamespace], l[LabelName]),
-		Use:         Use{Subnet: l[LabelSubnet], Interface: l[labelInterface], IPVersion: pool.Spec.Family()},
+		Subnet:      l[LabelSubnet], Interface: l[labelInterface], IPVersion: pool.Spec.Family(),
 	}
 }
 
@@ -161,10 +161,10 @@ func (k PoolKey) EmptyPool(apiVersion string) *v2beta1.SpiderIPPool {
 	id := k.Application
 	_, version := splitAPIVersion(apiVersion)
 	return &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{
+		Labels: map[string]string{
 			LabelSubnet: k.Subnet, labelInterface: k.Interface, labelIPVersion: fmt.Sprintf("IPv%d", k.IPVersion),
 			labelGroupVersion: strings.Replace(apiVersion, "/", "_", 1), labelKind: id.Kind, labelNamespace: id.Namespace, LabelName: id.Name,
-		}},
+		},
 		Spec: v2beta1.IPPoolSpec{
 			IPVersion: &k.IPVersion, NamespaceName: []string{id.Namespace},
 			PodAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{

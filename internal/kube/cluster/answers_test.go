@@ -49,8 +49,8 @@ func answering(t *testing.T, answer func() (*http.Response, error)) (*cluster.Cl
 func respond(t *testing.T, code int, reason metav1.StatusReason, details *metav1.StatusDetails) func() (*http.Response, error) {
 	t.Helper()
 	body, err := json.Marshal(metav1.Status{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"},
-		Status:   metav1.StatusFailure, Code: int32(code), Reason: reason, Details: details,
+		APIVersion: "v1", Kind: "Status",
+		Status: metav1.StatusFailure, Code: int32(code), Reason: reason, Details: details,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -213,7 +213,7 @@ func TestBlockThatCannotBeIsNotBuiltOn(t *testing.T) {
 		"pin of no interface": {func(s *v1alpha1.IPBlockSpec) { s.Pins = pin("10.6.168.97", "a/b", "") }, false},
 		"pinned twice":        {func(s *v1alpha1.IPBlockSpec) { s.Pins = append(s.Pins, s.Pins[0]) }, false},
 	} {
-		stored := v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: "10.6.168.96-28", ResourceVersion: "7"}, Spec: *sound.DeepCopy()}
+		stored := v1alpha1.IPBlock{Name: "10.6.168.96-28", ResourceVersion: "7", Spec: *sound.DeepCopy()}
 		test.change(&stored.Spec)
 		got, err := c.FromIPBlock(&stored)
 		if (err == nil) != test.ok {

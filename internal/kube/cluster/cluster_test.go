@@ -100,8 +100,8 @@ func (a *api) setPod(t *testing.T, namespace, name, node string, finished bool) 
 	t.Helper()
 	a.deletePod(t, namespace, name)
 	pod, err := a.core.Pods(namespace).Create(t.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
+		Name: name,
+		Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -16,8 +16,8 @@ func (a *api) heldEndpoint(t *testing.T, name string, finalizers ...string) {
 	t.Helper()
 	endpoints := a.kinds.Endpoints("default")
 	_, err := endpoints.Create(t.Context(), &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: finalizers},
-		Status:     v2beta1.EndpointStatus{Current: v2beta1.EndpointPod{UID: "u", Node: "n", IPs: []v2beta1.EndpointInterface{}}},
+		Name: name, Finalizers: finalizers,
+		Status: v2beta1.EndpointStatus{Current: v2beta1.EndpointPod{UID: "u", Node: "n", IPs: []v2beta1.EndpointInterface{}}},
 	}, metav1.CreateOptions{})
 	if err == nil {
 		err = endpoints.Delete(t.Context(), name, metav1.DeleteOptions{})

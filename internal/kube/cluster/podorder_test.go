@@ -11,7 +11,7 @@ import (
 func TestPodsAreOrderedByCreationAndThenByVersion(t *testing.T) {
 	noon := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	of := func(created time.Time, version string) PodOrder {
-		return OrderOfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(created), ResourceVersion: version}})
+		return OrderOfPod(&corev1.Pod{CreationTimestamp: metav1.NewTime(created), ResourceVersion: version})
 	}
 	ascending := []PodOrder{of(noon.In(time.FixedZone("east", 3600)), "99"), of(noon, "100"), of(noon.Add(time.Second), "7")}
 	for i, x := range ascending {

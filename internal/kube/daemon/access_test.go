@@ -75,7 +75,7 @@ func wants(t *testing.T, w *httptest.ResponseRecorder, status int, words string)
 func (g *guarded) account(t *testing.T, name string) string {
 	t.Helper()
 	accounts := g.kube.CoreV1().ServiceAccounts("default")
-	apitest.Must[*corev1.ServiceAccount](t)(accounts.Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
+	apitest.Must[*corev1.ServiceAccount](t)(accounts.Create(t.Context(), &corev1.ServiceAccount{Name: name}, metav1.CreateOptions{}))
 	return apitest.Must[*authenticationv1.TokenRequest](t)(accounts.CreateToken(t.Context(), name, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})).Status.Token
 }
 
@@ -83,13 +83,13 @@ func (g *guarded) account(t *testing.T, name string) string {
 func (g *guarded) allow(t *testing.T, name string) {
 	t.Helper()
 	apitest.Must[*rbacv1.ClusterRole](t)(g.kube.RbacV1().ClusterRoles().Create(t.Context(), &rbacv1.ClusterRole{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Rules:      []rbacv1.PolicyRule{{NonResourceURLs: []string{"/metrics"}, Verbs: []string{"get"}}},
+		Name:  name,
+		Rules: []rbacv1.PolicyRule{{NonResourceURLs: []string{"/metrics"}, Verbs: []string{"get"}}},
 	}, metav1.CreateOptions{}))
 	apitest.Must[*rbacv1.ClusterRoleBinding](t)(g.kube.RbacV1().ClusterRoleBindings().Create(t.Context(), &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
-		Subjects:   []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "default", Name: name}},
+		Name:     name,
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
+		Subjects: []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "default", Name: name}},
 	}, metav1.CreateOptions{}))
 }
 
@@ -102,9 +102,9 @@ func TestAPIServer(t *testing.T) {
 	g := guard(t, config)
 	wants(t, g.get("10.0.0.1", "Bearer any"), http.StatusServiceUnavailable, "see the agent's log")
 	apitest.Must[*rbacv1.ClusterRoleBinding](t)(client.RbacV1().ClusterRoleBindings().Create(t.Context(), &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "holdfast-metrics"},
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "system:auth-delegator"},
-		Subjects:   []rbacv1.Subject{{Kind: "User", APIGroup: rbacv1.GroupName, Name: agent}},
+		Name:     "holdfast-metrics",
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "system:auth-delegator"},
+		Subjects: []rbacv1.Subject{{Kind: "User", APIGroup: rbacv1.GroupName, Name: agent}},
 	}, metav1.CreateOptions{}))
 	deadline := time.Now().Add(time.Minute)
 	for g.get("10.0.0.1", "Bearer any").Code != http.StatusUnauthorized { // RBAC has a cache of its own

@@ -9,7 +9,7 @@ import (
 
 func owned(apiVersion, kind, name string, labels map[string]string) *corev1.Pod {
 	yes := true
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", Labels: labels}}
+	pod := &corev1.Pod{Name: "web-0", Labels: labels}
 	if kind != "" {
 		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, Name: name, Controller: &yes}}
 	}

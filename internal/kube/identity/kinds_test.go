@@ -38,12 +38,12 @@ func TestOwnerSaysWhichPodsItHas(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", c.claim, err)
 		}
-		for _, pod := range strings.Fields(c.wants) {
+		for pod := range strings.FieldsSeq(c.wants) {
 			if !m.Wants(pod) {
 				t.Errorf("%s: it does not want %s", c.claim, pod)
 			}
 		}
-		for _, pod := range strings.Fields(c.lets) {
+		for pod := range strings.FieldsSeq(c.lets) {
 			if m.Wants(pod) {
 				t.Errorf("%s: it wants %s", c.claim, pod)
 			}

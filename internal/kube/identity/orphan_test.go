@@ -10,9 +10,8 @@ import (
 
 func TestOrphanedPodKeepsItsAddressesUntilItsStatefulSetReturnsOrAWeekHasPassed(t *testing.T) {
 	now, gone := time.Now(), StatefulSetRetention{}
-	deleted := RetentionOf(&appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{
-		UID: "a", DeletionTimestamp: &metav1.Time{Time: now}, Finalizers: []string{metav1.FinalizerOrphanDependents},
-	}}).AfterStatefulSetDeletion()
+	deleted := RetentionOf(&appsv1.StatefulSet{
+		UID: "a", DeletionTimestamp: &metav1.Time{Time: now}, Finalizers: []string{metav1.FinalizerOrphanDependents}}).AfterStatefulSetDeletion()
 	noted := deleted.DesiredAnnotations(EndpointRetentionAnnotations{}, false, now)
 	keeps := func(s StatefulSetRetention, after time.Duration) bool {
 		return s.KeepsRemovedPodAddresses(s.DesiredAnnotations(noted, false, now.Add(after)).After)
@@ -21,7 +20,7 @@ func TestOrphanedPodKeepsItsAddressesUntilItsStatefulSetReturnsOrAWeekHasPassed(
 		"kept for six days":            keeps(gone, 6*24*time.Hour),
 		"released after eight":         !keeps(gone, 8*24*time.Hour),
 		"released with fewer replicas": !keeps(StatefulSetRetention{UID: "b"}, 0),
-		"the same with whenDeleted":    !keeps(StatefulSetRetention{UID: "b", RetentionPolicy: RetentionPolicy{WhenDeleted: true}}, 0),
+		"the same with whenDeleted":    !keeps(StatefulSetRetention{UID: "b", WhenDeleted: true}, 0),
 		"kept by the agent's record":   gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, OwnerKindOfBarePod, "u")),
 		"released if it had its owner": !gone.KeepsRemovedPodAddresses(RetainedAfter(&metav1.ObjectMeta{}, "StatefulSet", "u")),
 	} {

@@ -89,7 +89,7 @@ func TestEndpointNotesThePolicyBeforeTheDeletion(t *testing.T) {
 		"since when no pod is wanted":                {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{After: "a"}, false, EndpointRetentionAnnotations{After: "a", Since: at}},
 		"not anew at each look":                      {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{After: "a", Since: before}, false, EndpointRetentionAnnotations{After: "a", Since: before}},
 		"that a pod is wanted again":                 {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{After: "a", Since: before}, true, EndpointRetentionAnnotations{After: "a"}},
-		"nothing of a deletion with whenScaled":      {StatefulSetRetention{UID: "a", RetentionPolicy: RetentionPolicy{WhenScaled: true}}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{Since: at}},
+		"nothing of a deletion with whenScaled":      {StatefulSetRetention{UID: "a", WhenScaled: true}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{Since: at}},
 		"that the policy was removed":                {StatefulSetRetention{UID: "a"}, EndpointRetentionAnnotations{After: "a"}, true, EndpointRetentionAnnotations{}},
 		"the deletion":                               {StatefulSetRetention{}, EndpointRetentionAnnotations{After: "a"}, false, EndpointRetentionAnnotations{After: "a", Since: at}},
 		"nothing after a deletion by default":        {StatefulSetRetention{}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{}},
@@ -106,10 +106,9 @@ func TestEndpointNotesThePolicyBeforeTheDeletion(t *testing.T) {
 }
 
 func TestOrphaningDeletionKeepsWhatTheStatefulSetKept(t *testing.T) {
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{
+	set := &appsv1.StatefulSet{
 		UID: types.UID("a"), Finalizers: []string{metav1.FinalizerOrphanDependents},
-		Annotations: map[string]string{RetentionAnnotation: "{whenScaled: Retain}"},
-	}}
+		Annotations: map[string]string{RetentionAnnotation: "{whenScaled: Retain}"}}
 	if !RetentionOf(set).WhenDeleted {
 		t.Error("the addresses that it has kept are given back")
 	}

@@ -5,8 +5,6 @@ import (
 	"net/netip"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -48,7 +46,7 @@ func BenchmarkBlockEncode(b *testing.B) {
 
 func BenchmarkBlockDecode(b *testing.B) {
 	block := sharedBlock(b)
-	stored := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: block.Name()}, Spec: Encode(&block)}
+	stored := &v1alpha1.IPBlock{Name: block.Name(), Spec: Encode(&block)}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := Decode(stored); err != nil {

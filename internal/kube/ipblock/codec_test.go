@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -43,7 +42,7 @@ func FuzzBlockDecodesToWhatItEncodes(f *testing.F) {
 			}
 		}
 		spec := Encode(&b)
-		got, err := Decode(&v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: b.Name()}, Spec: spec})
+		got, err := Decode(&v1alpha1.IPBlock{Name: b.Name(), Spec: spec})
 		if err != nil {
 			t.Fatalf("%+v: %v", spec, err)
 		}

@@ -27,7 +27,7 @@ type Object struct {
 
 // DecodeForCache decodes an IPBlock that a cache receives.
 func DecodeForCache(stored *v1alpha1.IPBlock) *Object {
-	o := &Object{ObjectMeta: metav1.ObjectMeta{Name: stored.Name, ResourceVersion: stored.ResourceVersion}, Routed: RoutedAddressesFromLabels(stored.Labels)}
+	o := &Object{Name: stored.Name, ResourceVersion: stored.ResourceVersion, Routed: RoutedAddressesFromLabels(stored.Labels)}
 	if o.Block, o.Err = Decode(stored); o.Err != nil {
 		o.Block = lease.Block{}
 	}

@@ -7,14 +7,12 @@ import (
 	"runtime"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 func TestTakenIsLeasedOrPinnedOrAllOfAnInvalidBlock(t *testing.T) {
-	stored := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: "10.6.168.96-28"}, Spec: v1alpha1.IPBlockSpec{
+	stored := &v1alpha1.IPBlock{Name: "10.6.168.96-28", Spec: v1alpha1.IPBlockSpec{
 		CIDR: "10.6.168.96/28",
 		Leases: []v1alpha1.Lease{
 			{NodeUID: "a", Addresses: []string{"10.6.168.101-10.6.168.103"}},
@@ -62,10 +60,9 @@ func exampleJSON(t *testing.T, pins int) []byte {
 			t.Fatal(err)
 		}
 	}
-	stored := v1alpha1.IPBlock{Spec: Encode(&b), ObjectMeta: metav1.ObjectMeta{
+	stored := v1alpha1.IPBlock{Spec: Encode(&b),
 		Name: b.Name(), UID: "3c760f2a-4be3-4d0f-9c27-0d5b8a0e7f11", ResourceVersion: "123456789",
-		Labels: map[string]string{v1alpha1.LesseeLabelPrefix + node.UID: ""},
-	}}
+		Labels: map[string]string{v1alpha1.LesseeLabelPrefix + node.UID: ""}}
 	text, err := json.Marshal(stored)
 	if err != nil {
 		t.Fatal(err)

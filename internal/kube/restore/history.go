@@ -233,7 +233,7 @@ func wrapRestoreCheckError(err error) error {
 
 // writeRecordToLease stores r in the Lease l, or creates the Lease if l is nil.
 func (h *History) writeRecordToLease(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
-	next := cmp.Or(l.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName}})
+	next := cmp.Or(l.DeepCopy(), &coordinationv1.Lease{Name: ElectionLeaseName})
 	r.writeToAnnotation(next)
 	if l == nil {
 		return h.leases.Create(withoutRestoreCheck(ctx), next, metav1.CreateOptions{})

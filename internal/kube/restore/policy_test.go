@@ -18,8 +18,8 @@ const day = 8640
 func ofLease(was, is Record, change func(*coordinationv1.Lease)) policytest.Write {
 	holder := "controller"
 	old := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: policytest.Namespace, Name: ElectionLeaseName},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder},
+		Namespace: policytest.Namespace, Name: ElectionLeaseName,
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &holder},
 	}
 	if was.Renewals > 0 {
 		was.writeToAnnotation(old)

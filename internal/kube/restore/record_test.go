@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -19,7 +18,7 @@ func (r Record) after(renewals int, by string) Record {
 }
 
 func leaseWith(r Record, uid types.UID) *coordinationv1.Lease {
-	l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
+	l := &coordinationv1.Lease{UID: uid}
 	r.writeToAnnotation(l)
 	return l
 }

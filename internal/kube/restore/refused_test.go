@@ -9,7 +9,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 
@@ -19,8 +18,8 @@ import (
 // If agents may not write a new restore ID, the API server keeps the restored Lease unchanged.
 func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	stored := &coordinationv1.Lease{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
-		ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName, UID: "lease"},
+		APIVersion: "coordination.k8s.io/v1", Kind: "Lease",
+		Name: ElectionLeaseName, UID: "lease",
 	}
 	early := Record{RestoreID: "ABCDEFGH", Restores: 1}
 	for range 2 * leaseRenewalsProvingReplayDone { // so the other nodes do not wait any more

@@ -11,7 +11,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // drawnSubnet draws from few networks of many lengths, so that most overlap
@@ -39,7 +38,7 @@ func newNodeCache(looked *int) Informer[*corev1.Node] {
 }
 
 func nodeWith(name string, networks ...netip.Prefix) *corev1.Node {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	node := &corev1.Node{Name: name}
 	for _, network := range networks {
 		node.Spec.PodCIDRs = append(node.Spec.PodCIDRs, network.String())
 	}

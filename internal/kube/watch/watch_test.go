@@ -94,7 +94,7 @@ func (c onePod) Watch(_ context.Context, o metav1.ListOptions) (watch.Interface,
 }
 
 func podNamed(name string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: "1"}}
+	return &corev1.Pod{Name: name, ResourceVersion: "1"}
 }
 
 func TestOnlyOnHandsOverTheCachedObjects(t *testing.T) {

@@ -31,8 +31,8 @@ func (c *Crowd) Create(ctx context.Context, api *cluster.Client) error {
 	for i := range c.Pools {
 		group.Go(func() error {
 			_, err := api.Kinds().IPPools().Create(ctx, &v2beta1.SpiderIPPool{
-				ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("crowd-%d", i)},
-				Spec:       v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.80.%d.0/24", i), IPs: v2beta1.Ranges{fmt.Sprintf("10.80.%d.1-10.80.%d.250", i, i)}, Default: true},
+				Name: fmt.Sprintf("crowd-%d", i),
+				Spec: v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.80.%d.0/24", i), IPs: v2beta1.Ranges{fmt.Sprintf("10.80.%d.1-10.80.%d.250", i, i)}, Default: true},
 			}, metav1.CreateOptions{})
 			return err
 		})
@@ -58,8 +58,8 @@ func (c *Crowd) createBlock(ctx context.Context, api *cluster.Client, first int)
 	for i := range min(lease.Size, c.Pods-first) {
 		name := fmt.Sprintf("crowd-%d", first+i)
 		pod, err := api.Kube().Pods(c.Namespace).Create(ctx, &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Spec:       corev1.PodSpec{NodeName: node.Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
+			Name: name,
+			Spec: corev1.PodSpec{NodeName: node.Name, Containers: []corev1.Container{{Name: "main", Image: "none"}}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			return err

@@ -89,7 +89,7 @@ func (f *Fleet) Launcher(ctx context.Context, machine string) (lease.Bearer, err
 // Claim creates an IPAMClaim that names an address.
 func (f *Fleet) Claim(ctx context.Context, name string, addr netip.Addr) error {
 	_, err := f.Kube().IPAMClaims(metav1.NamespaceDefault).Create(ctx, &ipamclaim.IPAMClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Status: ipamclaim.Status{IPs: []string{addr.String() + "/16"}},
+		Name: name, Status: ipamclaim.Status{IPs: []string{addr.String() + "/16"}},
 	}, metav1.CreateOptions{})
 	return err
 }

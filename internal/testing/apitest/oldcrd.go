@@ -19,7 +19,7 @@ func PruneEndpointSpecs(t testing.TB, config *rest.Config) (upgrade func()) {
 	t.Helper()
 	definitions := Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config)).Discovery().RESTClient()
 	endpoints := Must[*cluster.Client](t)(cluster.New(config, nil)).Kinds().Endpoints(metav1.NamespaceDefault)
-	probe := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: &v2beta1.EndpointSpec{}}
+	probe := &v2beta1.SpiderEndpoint{Name: "probe", Spec: &v2beta1.EndpointSpec{}}
 	probe.Status.Current.IPs = []v2beta1.EndpointInterface{}
 	rename := func(from, to string) {
 		t.Helper()

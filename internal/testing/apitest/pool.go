@@ -15,7 +15,7 @@ import (
 // CreatePool creates a pool as it is some time after its creation: the controller has
 // surveyed it, so no pod waits for that.
 func CreatePool(ctx context.Context, kinds *crds.Clients, name string, spec v2beta1.IPPoolSpec) (*v2beta1.SpiderIPPool, error) {
-	pool, err := kinds.IPPools().Create(ctx, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}, metav1.CreateOptions{})
+	pool, err := kinds.IPPools().Create(ctx, &v2beta1.SpiderIPPool{Name: name, Spec: spec}, metav1.CreateOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("create pool %s: %w", name, err)
 	}

@@ -39,10 +39,8 @@ func awaitPolicies(ctx context.Context, kube kubernetes.Interface) error {
 	_, err := policies.Create(ctx, &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: meta, Spec: admissionv1.ValidatingAdmissionPolicySpec{
 		MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{
 			ResourceNames: []string{name},
-			RuleWithOperations: admissionv1.RuleWithOperations{
-				Operations: []admissionv1.OperationType{admissionv1.Create},
-				Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"configmaps"}},
-			},
+			Operations:    []admissionv1.OperationType{admissionv1.Create},
+			APIGroups:     []string{""}, APIVersions: []string{"v1"}, Resources: []string{"configmaps"},
 		}}},
 		Validations: []admissionv1.Validation{{Expression: "false"}},
 	}}, metav1.CreateOptions{})

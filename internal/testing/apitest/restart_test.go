@@ -18,7 +18,7 @@ func forgetsNothing(t *testing.T, server *apitest.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node"}}
+	node := &corev1.Node{Name: "node"}
 	made, err := client.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -219,8 +219,8 @@ func (s *Server) start(ctx context.Context) error {
 		Host:        "https://127.0.0.1:" + ports[2],
 		BearerToken: token,
 		// No authority has signed the certificate.
-		TLSClientConfig: rest.TLSClientConfig{Insecure: true},
-		QPS:             -1,
+		Insecure: true,
+		QPS:      -1,
 	}
 	if err = s.startAPI(); err != nil {
 		return err

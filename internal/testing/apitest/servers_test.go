@@ -50,14 +50,14 @@ func TestNoTestFindsTheTracesOfAnother(t *testing.T) {
 }
 
 func createNode(t testing.TB, config *rest.Config, name string) error {
-	_, err := kubernetes.NewForConfigOrDie(config).CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	_, err := kubernetes.NewForConfigOrDie(config).CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 	return err
 }
 
 func leaveTraces(t *testing.T, config *rest.Config) {
 	kube, store := kubernetes.NewForConfigOrDie(config), apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	apitest.Must[*v2beta1.SpiderIPPool](t)(store.Kinds().IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "held", Finalizers: []string{"example.com/for-ever"}}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16"},
+		Name: "held", Finalizers: []string{"example.com/for-ever"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16"},
 	}, metav1.CreateOptions{}))
 	apitest.InstallNetworks(t, config)
 	client := kube.RESTClient()

@@ -18,7 +18,7 @@ func hasTheSnapshot(t *testing.T, server *apitest.Server) {
 		t.Fatal(err)
 	}
 	create := func(name string) string {
-		made, err := client.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+		made, err := client.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

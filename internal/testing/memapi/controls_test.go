@@ -12,7 +12,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
@@ -128,7 +127,7 @@ func TestStreamingListsCanBeRefused(t *testing.T) {
 
 func TestPutStoresACopyOfAnInvalidObjectWithItsStatus(t *testing.T) {
 	s := newServer(t)
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "A", ResourceVersion: "old"}}
+	pool := &v2beta1.SpiderIPPool{Name: "A", ResourceVersion: "old"}
 	pool.Status.TotalIPCount = new(int64(-1))
 	s.Put("spiderippools", pool)
 	*pool.Status.TotalIPCount = 0

@@ -41,7 +41,7 @@ func (s *Server) delete(ctx context.Context, r *resource, q Request) (*http.Resp
 	}
 	if len(is.GetFinalizers()) == 0 {
 		text = encode(metav1.Status{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusSuccess,
+			APIVersion: "v1", Kind: "Status", Status: metav1.StatusSuccess,
 			Details: &metav1.StatusDetails{Group: q.Group, Kind: q.Resource, Name: q.Name, UID: is.GetUID()},
 		})
 	}

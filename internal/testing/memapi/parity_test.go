@@ -344,7 +344,7 @@ func protobufBodies(d *dialogue) {
 	config := rest.CopyConfig(d.config)
 	config.ContentType = runtime.ContentTypeProtobuf
 	client := kubernetes.NewForConfigOrDie(config).CoreV1().ConfigMaps("default")
-	a, err := client.Create(d.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, metav1.CreateOptions{})
+	a, err := client.Create(d.Context(), &corev1.ConfigMap{Name: "a"}, metav1.CreateOptions{})
 	d.must(err)
 	a.Data = map[string]string{"a": "b"}
 	_, err = client.Update(d.Context(), a, metav1.UpdateOptions{})

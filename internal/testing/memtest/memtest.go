@@ -43,7 +43,7 @@ func (s *Suite) Test(t *testing.T, test func(*testing.T, *Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &Cluster{memapi.New(s.schemas), s.rights}
 		for _, name := range []string{metav1.NamespaceDefault, metav1.NamespaceSystem} {
-			c.Put("namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
+			c.Put("namespaces", &corev1.Namespace{Name: name})
 		}
 		// The clock stops with the test, and some goroutines of client-go sleep before they notice its end.
 		t.Cleanup(func() { time.Sleep(time.Minute) })

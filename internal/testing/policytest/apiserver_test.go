@@ -71,12 +71,12 @@ func newServer(t *testing.T) *server {
 		t.Fatal(err)
 	}
 	all := rbacv1.PolicyRule{APIGroups: []string{"*"}, Resources: []string{"*"}, Verbs: []string{"*"}}
-	_, err = s.kube.RbacV1().ClusterRoles().Create(t.Context(), &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "agents"}, Rules: []rbacv1.PolicyRule{all}}, metav1.CreateOptions{})
+	_, err = s.kube.RbacV1().ClusterRoles().Create(t.Context(), &rbacv1.ClusterRole{Name: "agents", Rules: []rbacv1.PolicyRule{all}}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = s.kube.RbacV1().ClusterRoleBindings().Create(t.Context(), &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "agents"}, RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "agents"},
+		Name: "agents", RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "agents"},
 		Subjects: []rbacv1.Subject{{Kind: "Group", Name: "agents"}},
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -209,7 +209,7 @@ func TestAPIServerGoesByThePolicies(t *testing.T) {
 func (s *server) agentWrites(t *testing.T, agent kubernetes.Interface) {
 	event := func(host string) error {
 		_, err := agent.CoreV1().Events("default").Create(t.Context(), &corev1.Event{
-			ObjectMeta: metav1.ObjectMeta{GenerateName: "x."}, InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "default", Name: "x"},
+			GenerateName: "x.", InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: "default", Name: "x"},
 			Source: corev1.EventSource{Component: "holdfast", Host: host},
 		}, metav1.CreateOptions{})
 		return err
@@ -219,7 +219,7 @@ func (s *server) agentWrites(t *testing.T, agent kubernetes.Interface) {
 	}
 	refusedBy(t, "an event of no node", event(""), "only its own events")
 	refusedBy(t, "an event of another node", event(other().Name), "only its own events")
-	l, err := s.kube.CoordinationV1().Leases(Namespace).Create(t.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}, metav1.CreateOptions{})
+	l, err := s.kube.CoordinationV1().Leases(Namespace).Create(t.Context(), &coordinationv1.Lease{Name: "holdfast"}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +239,7 @@ func (s *server) agentWrites(t *testing.T, agent kubernetes.Interface) {
 func (s *server) multusWrites(t *testing.T, multus kubernetes.Interface) {
 	for _, node := range []string{self().Name, other().Name} {
 		pod, err := s.kube.CoreV1().Pods("default").Create(t.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "on-" + node}, Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "i"}}},
+			Name: "on-" + node, Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "c", Image: "i"}}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -255,11 +255,11 @@ func (s *server) multusWrites(t *testing.T, multus kubernetes.Interface) {
 
 func (s *server) installerWrites(t *testing.T, installer kubernetes.Interface) {
 	accounts := s.kube.CoreV1().ServiceAccounts(Namespace)
-	if _, err := accounts.Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "holdfast-multus"}}, metav1.CreateOptions{}); err != nil {
+	if _, err := accounts.Create(t.Context(), &corev1.ServiceAccount{Name: "holdfast-multus"}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, node := range []string{self().Name, other().Name} {
-		if _, err := s.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, metav1.CreateOptions{}); err != nil {
+		if _, err := s.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: node}, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := installer.CoreV1().ServiceAccounts(Namespace).CreateToken(t.Context(), "holdfast-multus", &authenticationv1.TokenRequest{

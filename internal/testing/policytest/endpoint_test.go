@@ -12,7 +12,7 @@ import (
 // endpoint returns the endpoint of a pod on a node. The endpoint of a stateless pod is owned by it.
 func endpoint(node string, stateless bool) *v2beta1.SpiderEndpoint {
 	e := &v2beta1.SpiderEndpoint{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", Annotations: map[string]string{"holdfast.dev/write": node}},
+		Namespace: "default", Name: "web-0", Annotations: map[string]string{"holdfast.dev/write": node},
 		Status: v2beta1.EndpointStatus{
 			Current:             v2beta1.EndpointPod{UID: "uid-of-web-0", Node: node, IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.6.0.1/16"}}},
 			OwnerControllerType: "StatefulSet", OwnerControllerName: "web",

@@ -59,7 +59,7 @@ func stored(t testing.TB, prefix string) lease.Block {
 
 // encode returns the object of a block, as agents write it.
 func encode(b *lease.Block) *v1alpha1.IPBlock {
-	o := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: map[string]string{"room.holdfast.dev/region": "x", "team": ""}}, Spec: ipblock.Encode(b)}
+	o := &v1alpha1.IPBlock{Name: b.Name(), Labels: map[string]string{"room.holdfast.dev/region": "x", "team": ""}, Spec: ipblock.Encode(b)}
 	for _, l := range b.Leases {
 		o.Labels[v1alpha1.LesseeLabelPrefix+l.Node.UID] = ""
 	}

@@ -5,7 +5,6 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
@@ -15,8 +14,8 @@ const networkStatus = "k8s.v1.cni.cncf.io/network-status"
 // statusOf returns an update of the status of a pod on a node, by Multus on node a.
 func statusOf(node string, change func(*corev1.Pod)) Write {
 	was := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", Labels: map[string]string{"app": "web"}},
-		Spec:       corev1.PodSpec{NodeName: node},
+		Namespace: "default", Name: "web-0", Labels: map[string]string{"app": "web"},
+		Spec: corev1.PodSpec{NodeName: node},
 	}
 	is := was.DeepCopy()
 	is.Annotations = map[string]string{networkStatus: "[]"}

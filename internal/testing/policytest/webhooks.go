@@ -8,7 +8,6 @@ import (
 	"cel.dev/cel-go/common/types"
 	admissionv1 "k8s.io/api/admission/v1"
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/admission/plugin/cel"
 	celconfig "k8s.io/apiserver/pkg/apis/cel"
 )
@@ -35,7 +34,7 @@ func ChartWebhooks() (all []Webhook, err error) {
 			for _, rule := range w.Rules {
 				spec.MatchConstraints.ResourceRules = append(spec.MatchConstraints.ResourceRules, admissionregistrationv1.NamedRuleWithOperations{RuleWithOperations: rule})
 			}
-			scope, err := compile(&admissionregistrationv1.ValidatingAdmissionPolicy{ObjectMeta: metav1.ObjectMeta{Name: w.Name}, Spec: spec})
+			scope, err := compile(&admissionregistrationv1.ValidatingAdmissionPolicy{Name: w.Name, Spec: spec})
 			if err != nil {
 				return nil, err
 			}
@@ -62,5 +61,5 @@ func (h *Webhook) Review(ctx context.Context, w Write) (*admissionv1.AdmissionRe
 		}
 	}
 	request.Object.Object, request.OldObject.Object = w.New, w.Old
-	return &admissionv1.AdmissionReview{TypeMeta: metav1.TypeMeta{APIVersion: "admission.k8s.io/v1", Kind: "AdmissionReview"}, Request: request}, nil
+	return &admissionv1.AdmissionReview{APIVersion: "admission.k8s.io/v1", Kind: "AdmissionReview", Request: request}, nil
 }

@@ -65,7 +65,7 @@ spec: {config: '{"ipam": {"type": "spiderpool", "default_ipv4_ippool": ["che*", 
 	}
 
 	c.agentPod("silent", "/nowhere/s")
-	_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "silent"}}, metav1.CreateOptions{})
+	_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: "silent"}, metav1.CreateOptions{})
 	c.must(err)
 	code, _, errOut = c.run("check", "--lasting", "2s")
 	if code != 2 || !strings.Contains(errOut, "the agent of node silent does not answer") {
@@ -77,9 +77,9 @@ func TestCheckAndShowNameAllPodsOfAConflictFromBeforeUntilItEnds(t *testing.T) {
 	c := newCluster(t, "twice")
 	const addr = "10.69.122.1"
 	for _, name := range []string{"first", "second"} {
-		_, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), &corev1.Pod{Spec: podSpec("twice-a"), ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+		_, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), &corev1.Pod{Spec: podSpec("twice-a"), Name: name, Annotations: map[string]string{
 			"k8s.v1.cni.cncf.io/networks": "lan", "k8s.v1.cni.cncf.io/network-status": `[{"name":"twice/lan","interface":"net1","ips":["` + addr + `"]}]`,
-		}}}, metav1.CreateOptions{})
+		}}, metav1.CreateOptions{})
 		c.must(err)
 		c.runs(name, "192.168.0.1")
 	}

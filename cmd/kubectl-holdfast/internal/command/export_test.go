@@ -43,10 +43,9 @@ func (c *cluster) awaitRow(row string) {
 // restoredPod creates a pod as Velero does: with its labels and Multus' old annotation, and without its owner.
 func (c *cluster) restoredPod(name, node, had string) cni.Pod {
 	c.Helper()
-	pod := &corev1.Pod{Spec: podSpec(node), ObjectMeta: metav1.ObjectMeta{
+	pod := &corev1.Pod{Spec: podSpec(node),
 		Name: name, Labels: map[string]string{"velero.io/restore-name": "r", "statefulset.kubernetes.io/pod-name": name},
-		Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["lan"]}`},
-	}}
+		Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["lan"]}`}}
 	if had != "" {
 		pod.Annotations["k8s.v1.cni.cncf.io/network-status"] = fmt.Sprintf(`[{"name":"net","interface":"eth0","ips":[%q]}]`, had)
 	}
@@ -115,10 +114,10 @@ func newClusterWithChart(t *testing.T, namespace string) *cluster {
 // startWithTwoInterfaces starts the pod of a StatefulSet or a virtual machine, and returns its three addresses.
 func (n *node) startWithTwoInterfaces(name string, owner metav1.OwnerReference) (addrs []string) {
 	n.Helper()
-	pod := &corev1.Pod{Spec: podSpec(n.name), ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+	pod := &corev1.Pod{Spec: podSpec(n.name), Name: name, Annotations: map[string]string{
 		"k8s.v1.cni.cncf.io/networks": "kube-system/net",
 		"ipam.spidernet.io/ippools":   `[{"interface":"eth0","ipv4":["san"]},{"interface":"net1","ipv4":["san"],"ipv6":["six"]}]`,
-	}}}
+	}}
 	owner.UID, owner.Controller = "0", new(true)
 	if pod.OwnerReferences = []metav1.OwnerReference{owner}; owner.Kind == identity.KindMachine {
 		pod.Labels = map[string]string{"kubevirt.io": "virt-launcher"}

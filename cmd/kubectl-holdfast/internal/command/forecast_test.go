@@ -351,7 +351,7 @@ func (c *cluster) podOf(kind, owner, name, hash, node, annotations string) cni.P
 func (c *cluster) failed(pod cni.Pod, minutes int, text string) {
 	c.Helper()
 	apitest.Must[*corev1.Event](c)(c.kube.CoreV1().Events(c.namespace).Create(c.Context(), &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "failed-"}, InvolvedObject: *kube.PodReference(pod.Namespace, pod.Name, types.UID(pod.UID)),
+		GenerateName: "failed-", InvolvedObject: *kube.PodReference(pod.Namespace, pod.Name, types.UID(pod.UID)),
 		LastTimestamp: metav1.NewTime(time.Now().Add(-time.Duration(minutes) * time.Minute)),
 		Reason:        "FailedCreatePodSandBox", Message: `failed to setup network for sandbox "0a": ` + text,
 	}, metav1.CreateOptions{}))

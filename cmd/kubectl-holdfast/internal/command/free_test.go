@@ -14,7 +14,7 @@ func TestFreeNamesUsableAddressesAndTheNodesThatHoldOthers(t *testing.T) {
 	c := newCluster(t, "free")
 	c.pool("free", v2beta1.IPPoolSpec{Subnet: "10.63.0.0/16", IPs: v2beta1.Ranges{"10.63.0.0-10.63.3.255"}})
 	_, err := c.kinds.ReservedIPs().Create(t.Context(), &v2beta1.SpiderReservedIP{
-		ObjectMeta: metav1.ObjectMeta{Name: "free"}, Spec: v2beta1.ReservedIPSpec{IPs: v2beta1.Ranges{"10.63.3.250-10.63.3.255"}},
+		Name: "free", Spec: v2beta1.ReservedIPSpec{IPs: v2beta1.Ranges{"10.63.3.250-10.63.3.255"}},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	a := c.node("free-a")

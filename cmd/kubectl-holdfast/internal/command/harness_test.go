@@ -78,7 +78,7 @@ func newClusterAt(t *testing.T, config *rest.Config, namespace string) *cluster 
 	c.must(err)
 	c.must(apitest.WriteKubeconfig(config, c.path, namespace, rest.ImpersonationConfig{}))
 	t.Setenv("KUBECONFIG", c.path)
-	_, err = c.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{})
+	_, err = c.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: namespace}, metav1.CreateOptions{})
 	c.must(err)
 	return c
 }
@@ -124,7 +124,7 @@ func (c *cluster) ok(args ...string) []string {
 
 // columns splits a line of a table at two or more blanks.
 func columns(line string) (cells []string) {
-	for _, cell := range strings.Split(strings.TrimSpace(line), "   ") {
+	for cell := range strings.SplitSeq(strings.TrimSpace(line), "   ") {
 		if cell = strings.TrimSpace(cell); cell != "" {
 			cells = append(cells, cell)
 		}
@@ -142,7 +142,7 @@ func (c *cluster) statefulSet(name string, replicas int32) {
 	c.Helper()
 	labels := map[string]string{"app": name}
 	_, err := c.kube.AppsV1().StatefulSets(c.namespace).Create(c.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: appsv1.StatefulSetSpec{
 			Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels},
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: podSpec("")},
@@ -158,9 +158,9 @@ func podSpec(node string) corev1.PodSpec {
 // pod creates a pod on a node, for a StatefulSet if one is named, that asks for a pool.
 func (c *cluster) pod(name, node, set, pool string) cni.Pod {
 	c.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+	pod := &corev1.Pod{Name: name, Annotations: map[string]string{
 		"ipam.spidernet.io/ippool": `{"ipv4":["` + pool + `"]}`,
-	}}, Spec: podSpec(node)}
+	}, Spec: podSpec(node)}
 	if set != "" {
 		yes := true
 		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set, UID: "0", Controller: &yes}}
@@ -214,7 +214,7 @@ func (c *cluster) node(name string) *node {
 // createNode creates a Node with a kubelet.
 func (c *cluster) createNode(name string, kubelet int32) {
 	c.Helper()
-	made, err := c.kube.CoreV1().Nodes().Create(c.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	made, err := c.kube.CoreV1().Nodes().Create(c.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 	c.must(err)
 	made.Status = corev1.NodeStatus{
 		Addresses:       []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "127.0.0.1"}},
@@ -236,8 +236,8 @@ func (c *cluster) daemonPod(name, component, node string, args ...string) {
 	c.Helper()
 	pods := c.kube.CoreV1().Pods("kube-system")
 	pod, err := pods.Create(c.Context(), &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component}},
-		Spec:       corev1.PodSpec{NodeName: node, HostNetwork: true, Containers: []corev1.Container{{Name: component, Image: "none", Args: args}}},
+		Name: name, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", "app.kubernetes.io/component": component},
+		Spec: corev1.PodSpec{NodeName: node, HostNetwork: true, Containers: []corev1.Container{{Name: component, Image: "none", Args: args}}},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.Cleanup(func() {

@@ -97,7 +97,7 @@ func exec(w http.ResponseWriter, r *http.Request) error {
 func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	if len(command) > 1 && command[1] == "describe-node" { // Each node has the NICs that the examples name.
 		var node nodeinfo.Node
-		for _, name := range strings.Fields("ens192 ens224") {
+		for name := range strings.FieldsSeq("ens192 ens224") {
 			node.Links = append(node.Links, nodeinfo.Link{Name: name, Type: "device"})
 		}
 		node.Links[0].Addresses = []netip.Prefix{netip.MustParsePrefix("10.6.0.3/16")}

@@ -129,10 +129,8 @@ func (c *cluster) createPendingReplica(set string, ordinal int, network string) 
 	defaults, fullName := daemon.DefaultConfig(), "kube-system/"+network
 	parsed := apitest.Must[forecast.Network](c)(forecast.ParseNetwork(fullName, rendered.Config))
 	in := affinity.Inputs{
-		Facts: forecast.Facts{
-			Settings: forecast.DefaultSettings(), Keeping: defaults.Identities(),
-			Pools: pools, Networks: map[string]forecast.Network{fullName: parsed},
-		},
+		Settings: forecast.DefaultSettings(), Keeping: defaults.Identities(),
+		Pools: pools, Networks: map[string]forecast.Network{fullName: parsed},
 		Endpoint: apitest.Must[*v2beta1.SpiderEndpoint](c)(c.kinds.Endpoints(c.namespace).Get(ctx, pod.Name, metav1.GetOptions{})),
 	}
 	apitest.Must[*corev1.Pod](c)(c.kube.CoreV1().Pods(c.namespace).Create(ctx, in.Plan(pod).AddTo(pod), metav1.CreateOptions{}))

@@ -192,10 +192,9 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 				selected = ordered && set == name && !identity.IsMachineEndpoint(&e)
 			}
 			if selected && !a.Parked() && a.Interface == cmp.Or(f.ifname, a.Interface) {
-				own = append(own, keptAddress{config: config, Request: renumber.Request{
+				own = append(own, keptAddress{config: config,
 					Address: a.Addr, Namespace: e.Namespace, Name: e.Pod, Kind: identity.OfEndpoint(&e, "").Kind,
-					Interface: a.Interface, Network: config.Network, Pool: f.pool,
-				}})
+					Interface: a.Interface, Network: config.Network, Pool: f.pool})
 			}
 		}
 		if own, err = dropAddressesOfOthers(ctx, pins, own); err != nil {

@@ -92,7 +92,7 @@ func (n *node) startPod(endpoint string, meta metav1.ObjectMeta) *member {
 	n.Helper()
 	pod, err := n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), &corev1.Pod{ObjectMeta: meta, Spec: podSpec(n.name)}, metav1.CreateOptions{})
 	n.must(err)
-	m := &member{Pod: cni.Pod{Namespace: n.namespace, Name: pod.Name, UID: string(pod.UID)}, on: n}
+	m := &member{Namespace: n.namespace, Name: pod.Name, UID: string(pod.UID), on: n}
 	netns := filepath.Join(n.netns(), pod.Name)
 	n.must(os.WriteFile(netns, nil, 0o600))
 	result, err := n.client.Add(n.Context(), cni.AddRequest{Attachment: attachment(m.Pod), Network: "net", Netns: netns})
@@ -236,7 +236,7 @@ func renumberOnlyTheHolder(a, _ *node) {
 	endpoints := a.kinds.Endpoints(a.namespace)
 	stored, err := endpoints.Get(a.Context(), "holder-0", metav1.GetOptions{})
 	a.must(err)
-	exported := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: "later-0"}, Status: stored.Status}
+	exported := &v2beta1.SpiderEndpoint{Name: "later-0", Status: stored.Status}
 	exported.Status.Current.UID, exported.Status.Current.Node, exported.Status.OwnerControllerName = "", "", "later"
 	_, err = endpoints.Create(a.Context(), exported, metav1.CreateOptions{})
 	a.must(err)

@@ -30,9 +30,8 @@ func TestReportHasEveryRecordAndNoSecret(t *testing.T) {
 	secret := podSpec(a.name)
 	secret.Containers[0].Env = []corev1.EnvVar{{Name: "PASSWORD", Value: "hunter2"}}
 	secret.Containers[0].Args = []string{"--token=hunter2"}
-	_, err := c.kube.CoreV1().Pods("report").Create(t.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Name: "secret", Annotations: map[string]string{corev1.LastAppliedConfigAnnotation: "hunter2"},
-	}, Spec: secret}, metav1.CreateOptions{})
+	_, err := c.kube.CoreV1().Pods("report").Create(t.Context(), &corev1.Pod{
+		Name: "secret", Annotations: map[string]string{corev1.LastAppliedConfigAnnotation: "hunter2"}, Spec: secret}, metav1.CreateOptions{})
 	c.must(err)
 
 	path := filepath.Join(t.TempDir(), "report.zip")

@@ -16,7 +16,7 @@ import (
 // viewer runs all further commands as a user who may read only the test's namespace.
 func (c *cluster) viewer() {
 	c.Helper()
-	role := &rbacv1.Role{ObjectMeta: metav1.ObjectMeta{Name: "view"}, Rules: []rbacv1.PolicyRule{
+	role := &rbacv1.Role{Name: "view", Rules: []rbacv1.PolicyRule{
 		{APIGroups: []string{""}, Resources: []string{"pods", "events"}, Verbs: []string{"get", "list"}},
 		{APIGroups: []string{"apps"}, Resources: []string{"statefulsets", "deployments"}, Verbs: []string{"get", "list"}},
 		{APIGroups: []string{v2beta1.GroupVersion().Group}, Resources: []string{"spiderendpoints"}, Verbs: []string{"get", "list"}},
@@ -24,7 +24,7 @@ func (c *cluster) viewer() {
 	_, err := c.kube.RbacV1().Roles(c.namespace).Create(c.Context(), role, metav1.CreateOptions{})
 	c.must(err)
 	_, err = c.kube.RbacV1().RoleBindings(c.namespace).Create(c.Context(), &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "view"}, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: "view"},
+		Name: "view", RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: "view"},
 		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: "User", Name: "viewer"}},
 	}, metav1.CreateOptions{})
 	c.must(err)

@@ -30,7 +30,7 @@ func crowd(c *cluster) {
 	nodes := make([]lease.Node, manyNodes)
 	for i := range nodes {
 		name := fmt.Sprintf("crowd-%d", i)
-		made, err := c.kube.CoreV1().Nodes().Create(c.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+		made, err := c.kube.CoreV1().Nodes().Create(c.Context(), &corev1.Node{Name: name}, metav1.CreateOptions{})
 		c.must(err)
 		made.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "127.0.0.1"}}
 		made.Status.DaemonEndpoints.KubeletEndpoint.Port = port

@@ -23,11 +23,10 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 	}
 	spec := v2beta1.IPPoolSpec{Subnet: "10.152.0.0/16", IPs: v2beta1.Ranges{"10.152.0.16-10.152.0.19"}, NodeName: []string{"pending-a"}}
 	c.pool("pending", spec)
-	in := affinity.Inputs{Facts: forecast.Facts{
+	in := affinity.Inputs{
 		Settings: forecast.DefaultSettings(),
-		Pools:    forecast.PoolsByName{"pending": {ObjectMeta: metav1.ObjectMeta{Name: "pending"}, Spec: spec}},
-	}}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["pending"]}`}}, Spec: podSpec("")}
+		Pools:    forecast.PoolsByName{"pending": {ObjectMeta: metav1.ObjectMeta{Name: "pending"}, Spec: spec}}}
+	pod := &corev1.Pod{Name: "web", Annotations: map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["pending"]}`}, Spec: podSpec("")}
 	_, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), in.Plan(pod).AddTo(pod), metav1.CreateOptions{})
 	c.must(err)
 	answers := func(stdin, args string, wantCode int, texts ...string) {
@@ -46,8 +45,8 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 	answers("---\n"+file, "why -f -", 1, "is not for node pending-b")
 	settings := c.kube.CoreV1().ConfigMaps("kube-system")
 	_, err = settings.Create(t.Context(), &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: "pending", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"}},
-		Data:       map[string]string{"scheduling.yml": "podNodeAffinity: true\n"},
+		Name: "pending", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"},
+		Data: map[string]string{"scheduling.yml": "podNodeAffinity: true\n"},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	t.Cleanup(func() { c.must(settings.Delete(context.Background(), "pending", metav1.DeleteOptions{})) })
@@ -65,7 +64,7 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 	pod.Name = "early"
 	_, err = c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), pod, metav1.CreateOptions{})
 	c.must(err)
-	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "early"}, Target: corev1.ObjectReference{Name: "pending-b"}}
+	binding := &corev1.Binding{Name: "early", Target: corev1.ObjectReference{Name: "pending-b"}}
 	c.must(c.kube.CoreV1().Pods(c.namespace).Bind(t.Context(), binding, metav1.CreateOptions{}))
 	answers("", "why early", 1, "is on node pending-b", "wrong node: delete the pod", "allowed nodes: pending-a", "kubectl delete pod early -n pending")
 	_, err = c.kube.CoreV1().Pods(c.namespace).Patch(t.Context(), "early", types.MergePatchType, []byte(`{"status":{"phase":"Succeeded"}}`), metav1.PatchOptions{}, "status")

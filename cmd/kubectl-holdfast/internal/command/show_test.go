@@ -62,10 +62,10 @@ func TestShowHasEveryInterfaceAndFamily(t *testing.T) {
 		c.pool(name, spec)
 	}
 	a := c.node("several-a")
-	made, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "router", Annotations: map[string]string{
+	made, err := c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), &corev1.Pod{Name: "router", Annotations: map[string]string{
 		"k8s.v1.cni.cncf.io/networks": "net",
 		"ipam.spidernet.io/ippools":   `[{"interface":"eth0","ipv4":["several-4"],"ipv6":["several-6"]},{"interface":"net1","ipv4":["several-net1"]}]`,
-	}}, Spec: podSpec(a.name)}, metav1.CreateOptions{})
+	}, Spec: podSpec(a.name)}, metav1.CreateOptions{})
 	c.must(err)
 	for _, ifname := range []string{"eth0", "net1"} {
 		at := attachment(cni.Pod{Namespace: c.namespace, Name: "router", UID: string(made.UID)})

@@ -102,11 +102,10 @@ func (c *subnetCluster) create(document string) {
 
 func (c *subnetCluster) createPodOf(name, kind, owner, subnet string) {
 	c.Helper()
-	_, err := c.kube.CoreV1().Pods(c.namespace).Create(c.Context(), &corev1.Pod{Spec: podSpec(""), ObjectMeta: metav1.ObjectMeta{
+	_, err := c.kube.CoreV1().Pods(c.namespace).Create(c.Context(), &corev1.Pod{Spec: podSpec(""),
 		Name: name, Labels: map[string]string{appsv1.DefaultDeploymentUniqueLabelKey: "7d9"},
 		Annotations:     map[string]string{application.SubnetAnnotation: `{"ipv4":["` + subnet + `"]}`},
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: kind, Name: owner, UID: "0", Controller: new(true)}},
-	}}, metav1.CreateOptions{})
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: kind, Name: owner, UID: "0", Controller: new(true)}}}, metav1.CreateOptions{})
 	c.must(err)
 }
 
@@ -119,7 +118,7 @@ func (c *subnetCluster) createAutomaticPool(kindName, name string) string {
 	w := subnetdemand.Decode(kind, object)
 	state := &subnetplan.State{
 		Name: w.Request.Uses[0].Subnet, Workloads: []*subnetdemand.Workload{w}, SpareAddresses: 1,
-		Catalog:         subnetdemand.Catalog{MembersOf: subnetdemand.IndexMembers(nil), FindWorkload: func(application.ID) (*subnetdemand.Workload, bool) { return nil, false }},
+		MembersOf: subnetdemand.IndexMembers(nil), FindWorkload: func(application.ID) (*subnetdemand.Workload, bool) { return nil, false },
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, true },
 	}
 	state.Subnet, err = c.kinds.Subnets().Get(c.Context(), state.Name, metav1.GetOptions{})
@@ -235,7 +234,7 @@ func (c *subnetCluster) createPinnedBlock(text, pod string) {
 	addr := parsed(c.T, text)
 	block := apitest.Must[lease.Block](c.T)(lease.NewBlock(lease.BlockOf(addr)))
 	block.Hold(addr, lease.Identity{Namespace: c.namespace, Pod: pod, Interface: "eth0"})
-	_, err := c.kinds.IPBlocks().Create(c.Context(), &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: block.Name()}, Spec: ipblock.Encode(&block)}, metav1.CreateOptions{})
+	_, err := c.kinds.IPBlocks().Create(c.Context(), &v1alpha1.IPBlock{Name: block.Name(), Spec: ipblock.Encode(&block)}, metav1.CreateOptions{})
 	c.must(err)
 }
 
@@ -307,8 +306,8 @@ func askWithLess(c *subnetCluster) {
 	c.intercept("^$", 0)
 	settings := c.kube.CoreV1().ConfigMaps("kube-system")
 	_, err := settings.Create(c.Context(), &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: "subnets", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"}},
-		Data:       map[string]string{"conf.yml": "enableIPv4: true\n"},
+		Name: "subnets", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"},
+		Data: map[string]string{"conf.yml": "enableIPv4: true\n"},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.Cleanup(func() { c.must(settings.Delete(context.Background(), "subnets", metav1.DeleteOptions{})) })

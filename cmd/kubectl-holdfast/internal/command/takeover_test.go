@@ -44,7 +44,7 @@ func TestTakeoverNeedsOnlyThePlugin(t *testing.T) {
 
 func TestShowFindsAPodOfAnotherIPAMBeforeTheSurvey(t *testing.T) {
 	c := newCluster(t, "unsurveyed")
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "unsurveyed"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.63.0.0/16", IPs: v2beta1.Ranges{"10.63.0.1-10.63.0.2"}}}
+	pool := &v2beta1.SpiderIPPool{Name: "unsurveyed", Spec: v2beta1.IPPoolSpec{Subnet: "10.63.0.0/16", IPs: v2beta1.Ranges{"10.63.0.1-10.63.0.2"}}}
 	_, err := c.kinds.IPPools().Create(t.Context(), pool, metav1.CreateOptions{})
 	c.must(err)
 	c.pod("old", "worker", "", pool.Name)

@@ -69,7 +69,7 @@ func (n *node) refuse(pod cni.Pod) {
 		n.Fatalf("%s has got an address", pod.Name)
 	}
 	apitest.Must[*corev1.Event](n)(n.kube.CoreV1().Events(pod.Namespace).Create(n.Context(), &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Name: pod.Name},
+		Name:           pod.Name,
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: types.UID(pod.UID)},
 		Reason:         refusal.KubeletReason, Type: corev1.EventTypeWarning, LastTimestamp: metav1.Now(),
 		Message: `Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for sandbox "0a1b": ` +

@@ -130,7 +130,7 @@ func TestWhyTellsNodesApart(t *testing.T) {
 	c := newCluster(t, "racks")
 	c.pool("rack-1", v2beta1.IPPoolSpec{Subnet: "10.66.1.0/24", IPs: v2beta1.Ranges{"10.66.1.5-10.66.1.9"}, NodeName: []string{"racks-a"}})
 	for _, name := range []string{"racks-a", "racks-b", "racks-c"} {
-		_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"room": "racks"}}}, metav1.CreateOptions{})
+		_, err := c.kube.CoreV1().Nodes().Create(t.Context(), &corev1.Node{Name: name, Labels: map[string]string{"room": "racks"}}, metav1.CreateOptions{})
 		c.must(err)
 	}
 	code, out, errOut := c.pipe(twoRacks, "why", "-f", "-", "-o", "wide")

@@ -103,9 +103,8 @@ func TestWhyForetellsWhatTheAgentDoes(t *testing.T) {
 	pool("other", 100)
 	c.pool("six", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64", IPs: v2beta1.Ranges{"fd00:155::100-fd00:155::1ff"}})
 	c.pool("static-six", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64", IPs: v2beta1.Ranges{"fd00:155::1", "fd00:155::2:0-fd00:155::2:fff"}})
-	taker, err := c.kube.CoreV1().Pods(c.namespace).Create(c.Context(), &corev1.Pod{Spec: podSpec(there.name), ObjectMeta: metav1.ObjectMeta{
-		Name: "taker", Annotations: map[string]string{selection.AddressesAnnotation: `{"eth0": ["fd00:155::1"]}`},
-	}}, metav1.CreateOptions{})
+	taker, err := c.kube.CoreV1().Pods(c.namespace).Create(c.Context(), &corev1.Pod{Spec: podSpec(there.name),
+		Name: "taker", Annotations: map[string]string{selection.AddressesAnnotation: `{"eth0": ["fd00:155::1"]}`}}, metav1.CreateOptions{})
 	c.must(err)
 	c.runs(taker.Name, there.add(cni.Pod{Namespace: c.namespace, Name: taker.Name, UID: string(taker.UID)}))
 	c.pool("full", v2beta1.IPPoolSpec{Subnet: "fd00:155::/64"})
@@ -183,14 +182,14 @@ func (s *situation) askAndCreatePod(n *node) cni.Pod {
 	n.must(err)
 	template := &set.Spec.Template
 	template.Spec.NodeSelector = map[string]string{corev1.LabelHostname: n.name}
-	pod := &corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod := &corev1.Pod{APIVersion: "v1", Kind: "Pod", ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	pod.Name, pod.OwnerReferences = s.set+"-0", []metav1.OwnerReference{*metav1.NewControllerRef(set, kind)}
 	s.change(s, pod)
 	template.Annotations = pod.Annotations
 
 	var file any = pod
 	if len(pod.OwnerReferences) > 0 {
-		file = appsv1.StatefulSet{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: kind.Kind}, ObjectMeta: metav1.ObjectMeta{Name: s.set}, Spec: set.Spec}
+		file = appsv1.StatefulSet{APIVersion: "apps/v1", Kind: kind.Kind, Name: s.set, Spec: set.Spec}
 	}
 	text, err := yaml.Marshal(file)
 	n.must(err)

@@ -271,7 +271,7 @@ func TestWhyLetsTheFilesMoveAddressesBetweenPoolsAlthoughTheWebhookSeesOne(t *te
 	defer server.Close()
 	hooks := c.kube.AdmissionregistrationV1().ValidatingWebhookConfigurations()
 	_, err := hooks.Create(t.Context(), &admissionregistrationv1.ValidatingWebhookConfiguration{
-		ObjectMeta: metav1.ObjectMeta{Name: "why"},
+		Name: "why",
 		Webhooks: []admissionregistrationv1.ValidatingWebhook{{
 			Name: "spiderippools.holdfast.dev", AdmissionReviewVersions: []string{"v1"},
 			SideEffects: new(admissionregistrationv1.SideEffectClassNone), FailurePolicy: new(admissionregistrationv1.Ignore),
@@ -280,7 +280,7 @@ func TestWhyLetsTheFilesMoveAddressesBetweenPoolsAlthoughTheWebhookSeesOne(t *te
 			},
 			Rules: []admissionregistrationv1.RuleWithOperations{{
 				Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Create},
-				Rule:       admissionregistrationv1.Rule{APIGroups: []string{"*"}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"}},
+				APIGroups:  []string{"*"}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"},
 			}},
 		}},
 	}, metav1.CreateOptions{})
@@ -299,8 +299,8 @@ func TestWhyKeepsWhatKubectlApplyKeeps(t *testing.T) {
 	c := newCluster(t, "keeps")
 	applied := `{"spec":{"subnet":"10.158.9.0/24","ips":["10.158.9.1"],"namespaceName":["other"]}}`
 	_, err := c.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "keeps", Annotations: map[string]string{corev1.LastAppliedConfigAnnotation: applied}},
-		Spec:       v2beta1.IPPoolSpec{Subnet: "10.158.9.0/24", IPs: v2beta1.Ranges{"10.158.9.1"}, NamespaceName: []string{"other"}, ExcludeIPs: v2beta1.Ranges{"10.158.9.2"}},
+		Name: "keeps", Annotations: map[string]string{corev1.LastAppliedConfigAnnotation: applied},
+		Spec: v2beta1.IPPoolSpec{Subnet: "10.158.9.0/24", IPs: v2beta1.Ranges{"10.158.9.1"}, NamespaceName: []string{"other"}, ExcludeIPs: v2beta1.Ranges{"10.158.9.2"}},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	c.judges([]string{poolDocument("keeps", 9, 1, 4, ""), workloadDocument("Deployment", "web", 1, namesPool("keeps"))}, 0, "keeps 3 can be used")

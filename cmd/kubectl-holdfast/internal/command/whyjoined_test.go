@@ -47,8 +47,8 @@ func TestWhyGivesEachWorkloadOfTheFilesItsAffinityWithoutRequestsForReplicas(t *
 	}
 	settings := c.kube.CoreV1().ConfigMaps("kube-system")
 	_, err := settings.Create(t.Context(), &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Name: "racks", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"}},
-		Data:       map[string]string{"scheduling.yml": "podNodeAffinity: true\n"},
+		Name: "racks", Labels: map[string]string{"app.kubernetes.io/name": "holdfast"},
+		Data: map[string]string{"scheduling.yml": "podNodeAffinity: true\n"},
 	}, metav1.CreateOptions{})
 	c.must(err)
 	files := func(replicas int) []string {

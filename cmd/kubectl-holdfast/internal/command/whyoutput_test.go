@@ -53,7 +53,7 @@ func TestWhyBeginsWithWhatKeepsAPodFromStarting(t *testing.T) {
 	pod := c.pod("refused", n.name, "", "first")
 	c.answersFirst("", "pod refused", 0, "first/refused can get an address")
 	_, err := c.kube.CoreV1().Events(c.namespace).Create(t.Context(), &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Name: "failed"}, InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: c.namespace, Name: pod.Name, UID: types.UID(pod.UID)},
+		Name: "failed", InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: c.namespace, Name: pod.Name, UID: types.UID(pod.UID)},
 		LastTimestamp: metav1.NewTime(time.Now().Add(-20 * time.Minute)),
 		Reason:        "FailedCreatePodSandBox", Message: `failed to setup network for sandbox "0a": plugin type="sriov" failed (add): no function is left`,
 	}, metav1.CreateOptions{})

@@ -8,37 +8,35 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 func readyPod(component, node string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: component + "-" + node},
-		Spec:       corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: component, Image: "registry:5000/holdfast:1.2@sha256:0123"}}},
-		Status:     corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}},
+		Namespace: "kube-system", Name: component + "-" + node,
+		Spec:   corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: component, Image: "registry:5000/holdfast:1.2@sha256:0123"}}},
+		Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}},
 	}
 }
 
 // soundCluster has the nodes a and b, and the controller on a.
 func soundCluster() *Cluster {
 	c := &Cluster{
-		Daemons:      Daemons{Pods: map[string][]*corev1.Pod{Controller: {readyPod(Controller, "a")}}, Leader: "controller-a", HasSeenLease: true},
+		Pods: map[string][]*corev1.Pod{Controller: {readyPod(Controller, "a")}}, Leader: "controller-a", HasSeenLease: true,
 		Webhook:      WebhookTrial{IsConfigured: true, Answers: true, CertificateEnds: time.Unix(1e9, 0)},
 		Coordinators: []*v2beta1.SpiderCoordinator{{Status: v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorSynced}}},
 	}
 	for _, name := range []string{"a", "b"} {
 		c.Nodes = append(c.Nodes, &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"name": name}},
-			Status:     corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
+			Name: name, Labels: map[string]string{"name": name},
+			Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}},
 		})
 	}
 	for _, component := range []string{Agent, Multus} {
 		c.Pods[component] = []*corev1.Pod{readyPod(component, "a"), readyPod(component, "b")}
-		c.Sets = append(c.Sets, &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "kube-system", Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", ComponentLabel: component},
-		}})
+		c.Sets = append(c.Sets, &appsv1.DaemonSet{
+			Namespace: "kube-system", Name: component, Labels: map[string]string{"app.kubernetes.io/name": "holdfast", ComponentLabel: component}})
 	}
 	return c
 }
@@ -68,7 +66,7 @@ func TestStatusSaysWhatFailsAndWhere(t *testing.T) {
 			c.Nodes[1].Status.Conditions[0].Status, c.Pods[Agent][1].Status.Conditions = "Unknown", nil
 		}, true, "b agent: the node is down"},
 		"surge": {func(c *Cluster) {
-			c.Pods[Multus] = append(c.Pods[Multus], &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "next"}, Spec: c.Pods[Multus][0].Spec})
+			c.Pods[Multus] = append(c.Pods[Multus], &corev1.Pod{Name: "next", Spec: c.Pods[Multus][0].Spec})
 		}, false, "a multus: pod next is not ready"},
 		"node left out": {func(c *Cluster) {
 			c.Sets[0].Spec.Template.Spec.NodeSelector, c.Pods[Agent] = map[string]string{"name": "a"}, c.Pods[Agent][:1]

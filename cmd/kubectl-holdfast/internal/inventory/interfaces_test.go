@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
@@ -21,7 +20,7 @@ func pinnedTo(t *testing.T, addr netip.Addr, id lease.Identity) Records {
 	if err != nil || !b.Hold(addr, id) {
 		t.Fatalf("%s is not pinned to %s: %v", addr, id, err)
 	}
-	return Records{Cluster: view.Cluster{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]*view.Pod{}, StatefulSets: map[string]keep.StatefulSet{}}}
+	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]*view.Pod{}, StatefulSets: map[string]keep.StatefulSet{}}
 }
 
 func (r *Records) setEndpoint(e lease.Endpoint) {
@@ -61,7 +60,7 @@ func TestAddressFromAnotherIPAMIsOnTheNodeOfItsPod(t *testing.T) {
 		if got := r.DescribeAddresses(addr)[0]; got.Node != "" {
 			t.Errorf("%q without a pod: the answer is %+v", kind, got)
 		}
-		r.Pods["shop/"+pod] = &view.Pod{Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod, UID: "u"}, Spec: corev1.PodSpec{NodeName: "worker"}}}
+		r.Pods["shop/"+pod] = &view.Pod{Pod: &corev1.Pod{Name: pod, UID: "u", Spec: corev1.PodSpec{NodeName: "worker"}}}
 		if got := r.DescribeAddresses(addr)[0]; got.State != AssignedToPod || got.Node != "worker" {
 			t.Errorf("%q: the answer is %+v", kind, got)
 		}

@@ -41,7 +41,7 @@ func TestMapHasAsManyDetailsAsFit(t *testing.T) {
 			[]string{"fd00:: kfffkfff", "fd00::ffff:0:0:0 kfffffff"}},
 		"the last addresses end the map": {[]string{"255.255.255.254-255.255.255.255"}, nil, 0, false, []string{"255.255.255.248 ______ff"}},
 	} {
-		r := &Records{Cluster: view.Cluster{Blocks: map[netip.Prefix]lease.Block{}, Pods: map[string]*view.Pod{}, Reserved: []view.Pool{poolOf(t, "10.0.0.6-10.0.0.7")}}}
+		r := &Records{Blocks: map[netip.Prefix]lease.Block{}, Pods: map[string]*view.Pod{}, Reserved: []view.Pool{poolOf(t, "10.0.0.6-10.0.0.7")}}
 		for _, text := range c.kept {
 			addr := netip.MustParseAddr(text)
 			b, err := lease.NewBlock(lease.BlockOf(addr))

@@ -234,7 +234,7 @@ func (x *redactor) event(e *corev1.Event) any {
 	}
 	about := e.InvolvedObject
 	return &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Name, CreationTimestamp: e.CreationTimestamp},
+		Namespace: e.Namespace, Name: e.Name, CreationTimestamp: e.CreationTimestamp,
 		InvolvedObject: corev1.ObjectReference{Kind: about.Kind, Namespace: about.Namespace, Name: about.Name, UID: about.UID},
 		Type:           e.Type, Reason: e.Reason, Message: message, Source: e.Source, Count: e.Count, FirstTimestamp: e.FirstTimestamp, LastTimestamp: e.LastTimestamp,
 	}

@@ -117,10 +117,9 @@ func (r *Reader) FindCurrentAndNextPod(ctx context.Context, e *lease.Endpoint) (
 	}
 	maps.Copy(annotations, set.Spec.Template.Annotations)
 	found.RestartedByRollout = isRestartedByRollout(set, ordinal)
-	found.Next = &corev1.Pod{Spec: set.Spec.Template.Spec, ObjectMeta: metav1.ObjectMeta{
+	found.Next = &corev1.Pod{Spec: set.Spec.Template.Spec,
 		Namespace: e.Namespace, Name: e.Pod, Labels: set.Spec.Template.Labels, Annotations: annotations,
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: name, Controller: new(true)}},
-	}}
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: name, Controller: new(true)}}}
 	return found, nil
 }
 

@@ -110,7 +110,7 @@ func (r *Reader) tryWebhook(ctx context.Context) (w health.WebhookTrial, err err
 		return w, nil
 	}
 	w.CertificateEnds = latestEnd(configuration.Webhooks[0].ClientConfig.CABundle)
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{GenerateName: "holdfast-status-"}, Spec: v2beta1.IPPoolSpec{Subnet: "192.0.2.0/24", Disable: true}}
+	pool := &v2beta1.SpiderIPPool{GenerateName: "holdfast-status-", Spec: v2beta1.IPPoolSpec{Subnet: "192.0.2.0/24", Disable: true}}
 	began, patience := time.Now(), time.Duration(*cmp.Or(configuration.Webhooks[0].TimeoutSeconds, new(int32(10))))*time.Second
 	pool, err = r.kinds.IPPools().Create(ctx, pool, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	switch {

@@ -40,7 +40,7 @@ func (s *Screen) wrap(prefix Span, indent int, text string) {
 func breakLines(text string, first, further int) (lines []string) {
 	line, room := "", first
 	end := func() { lines, line, room = append(lines, line), "", further }
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		width := uniseg.StringWidth(word)
 		if line != "" && width >= room {
 			end()

@@ -82,11 +82,11 @@ func TestRouteOfTheNetworkIsBlamedForAServiceThatFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := &Plan{Options: Options{Interface: SecondInterface}}
+	plan := &Plan{Interface: SecondInterface}
 	plan.findHarmfulRoute(&forecast.Facts{
 		Settings: forecast.DefaultSettings(), Networks: map[string]forecast.Network{network.Name: network},
 		Pools: forecast.PoolsByName{"lan": {ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.0.0.0/24"}}},
-	}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}})
+	}, &corev1.Pod{Namespace: "shop", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}})
 	seen := world{}.observe()
 	if failures := judge(plan, seen, nil).Failures; len(failures) > 0 {
 		t.Errorf("a trial that works has the failures %v", failures)

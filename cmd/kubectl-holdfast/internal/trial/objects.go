@@ -77,7 +77,7 @@ func (t *trial) createOwner(ctx context.Context) error {
 	// Policies for images also judge the template of a Job without pods, so it has the image of a node.
 	template := t.newPod(t.Groups[0][0], "owner")
 	job := &batchv1.Job{
-		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: metav1.ObjectMeta{Name: t.id, Labels: template.Labels},
+		APIVersion: "batch/v1", Kind: "Job", Name: t.id, Labels: template.Labels,
 		Spec: batchv1.JobSpec{
 			Parallelism: new(int32(0)), Completions: new(int32(1)), Template: corev1.PodTemplateSpec{Spec: template.Spec},
 			ActiveDeadlineSeconds: new(int64(ownerLifetime.Seconds())), TTLSecondsAfterFinished: new(int32(0)),
@@ -192,7 +192,7 @@ func (t *trial) pullSecretsOn(node Node) (secrets []corev1.LocalObjectReference)
 func (t *trial) newServerPod(node Node, role string) *corev1.Pod {
 	pod := t.newPod(node, role, "probe-server", "--token", t.id)
 	pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
-		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(probe.Port)}}, PeriodSeconds: 1,
+		TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(probe.Port)}, PeriodSeconds: 1,
 	}
 	return pod
 }
@@ -206,7 +206,7 @@ func (t *trial) createPod(ctx context.Context, pod *corev1.Pod) (*corev1.Pod, er
 }
 
 func (t *trial) podNamed(name string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: t.Namespace, Name: name}}
+	return &corev1.Pod{Namespace: t.Namespace, Name: name}
 }
 
 // createService creates the Service of the pods with a role, and returns its addresses.

@@ -11,7 +11,6 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
@@ -36,8 +35,8 @@ func TestPodsAndJobHaveTheAgentsImageWithTheSecretsThatTheirNamespaceHas(t *test
 		t.Fatal(err)
 	}
 	node := Node{Name: "a", image: image, agent: &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system"},
-		Spec:       corev1.PodSpec{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "mirror"}}},
+		Namespace: "kube-system",
+		Spec:      corev1.PodSpec{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "mirror"}}},
 	}}
 	for want, o := range map[string]Options{
 		"[{mirror}]": {Namespace: "kube-system"}, "[{own}]": {Namespace: "shop", PullSecrets: []string{"own"}}, "[]": {Namespace: "shop"},
@@ -67,7 +66,7 @@ func TestMissingImageAndBusyMultusAreNoFailureOfTheNetwork(t *testing.T) {
 		pod := &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending, ContainerStatuses: []corev1.ContainerStatus{
 			{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: test.waiting}}},
 		}}}
-		why := newTrial(&reader.Reader{}, &Plan{Options: Options{Namespace: "shop"}}, nil).explainWait(pod, time.Minute, func() map[types.UID][]*corev1.Event {
+		why := newTrial(&reader.Reader{}, &Plan{Namespace: "shop"}, nil).explainWait(pod, time.Minute, func() map[types.UID][]*corev1.Event {
 			return map[types.UID][]*corev1.Event{"": {{Reason: refusal.KubeletReason, Message: test.event}}}
 		})
 		seen := &observation{node: Node{Name: "a"}}

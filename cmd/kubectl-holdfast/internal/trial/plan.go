@@ -13,7 +13,6 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
@@ -107,8 +106,8 @@ func NewPlan(ctx context.Context, r *reader.Reader, o Options) (*Plan, error) {
 		p.annotations = map[string]string{defaultNetworkAnnotation: p.annotations[nadv1.NetworkAttachmentAnnot]}
 	}
 	model := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: "holdfast-try", Annotations: p.annotations},
-		Spec:       corev1.PodSpec{Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}},
+		Namespace: o.Namespace, Name: "holdfast-try", Annotations: p.annotations,
+		Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}},
 	}
 	inputs, err := r.LoadPoolChoiceInputs(ctx, []*corev1.Pod{model})
 	if err != nil {

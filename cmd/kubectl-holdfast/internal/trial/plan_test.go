@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestTrialTakesTheInterfaceThatMostPodsHave(t *testing.T) {
 	pod := func(key, value string) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Annotations: map[string]string{key: value}}}
+		return &corev1.Pod{Namespace: "shop", Annotations: map[string]string{key: value}}
 	}
 	const networks = "k8s.v1.cni.cncf.io/networks"
 	first, second, other := pod(defaultNetworkAnnotation, "shop/lan"), pod(networks, "storage, lan@data"), pod(networks, "kube-system/lan")

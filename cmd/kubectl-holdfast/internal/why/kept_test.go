@@ -19,8 +19,8 @@ import (
 // which no address is free. The pod keeps an address in each of the pools in kept.
 func keptInFullRacks(annotations map[string]string, kept ...string) (*PoolChoiceInputs, *Workload) {
 	annotations[selection.PoolAnnotation] = `{"ipv4": ["a", "b", "c"]}`
-	w := &Workload{Workload: forecast.Workload{Kind: "StatefulSet", Namespace: "shop", Name: "db", Replicas: 1}, Existing: map[string][]CurrentAddress{}}
-	w.SetPodsFromTemplate("apps/v1", &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
+	w := &Workload{Kind: "StatefulSet", Namespace: "shop", Name: "db", Replicas: 1, Existing: map[string][]CurrentAddress{}}
+	w.SetPodsFromTemplate("apps/v1", &corev1.PodTemplateSpec{Annotations: annotations})
 	c := &PoolChoiceInputs{
 		Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil),
 		Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{},
@@ -28,11 +28,11 @@ func keptInFullRacks(annotations map[string]string, kept ...string) (*PoolChoice
 	addrs := map[string]netip.Addr{}
 	for i, name := range []string{"a", "b", "c"} {
 		addrs[name] = netip.MustParseAddr(fmt.Sprintf("10.%d.0.1", i))
-		c.Nodes = append(c.Nodes, corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		c.Nodes = append(c.Nodes, corev1.Node{Name: name})
 		c.Pools[name] = &v2beta1.SpiderIPPool{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Spec:       v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.%d.0.0/24", i), IPs: v2beta1.Ranges{addrs[name].String()}, NodeName: []string{name}},
-			Status:     v2beta1.IPPoolStatus{Conditions: []metav1.Condition{{Type: v2beta1.ConditionExhausted, Status: metav1.ConditionTrue}}},
+			Name:   name,
+			Spec:   v2beta1.IPPoolSpec{Subnet: fmt.Sprintf("10.%d.0.0/24", i), IPs: v2beta1.Ranges{addrs[name].String()}, NodeName: []string{name}},
+			Status: v2beta1.IPPoolStatus{Conditions: []metav1.Condition{{Type: v2beta1.ConditionExhausted, Status: metav1.ConditionTrue}}},
 		}
 	}
 	for _, pool := range kept {

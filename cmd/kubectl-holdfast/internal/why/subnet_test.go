@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
@@ -20,11 +19,11 @@ import (
 // workloadInSubnet returns a workload that names a subnet of three addresses, and inputs with its automatic pool.
 func workloadInSubnet(apiVersion, kind string, replicas int64, annotations map[string]string) (*PoolChoiceInputs, *Workload) {
 	annotations[application.SubnetAnnotation] = `{"ipv4":["lan"]}`
-	w := &Workload{Workload: forecast.Workload{Kind: kind, Namespace: "shop", Name: "web", Replicas: replicas}}
-	w.SetPodsFromTemplate(apiVersion, &corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}})
+	w := &Workload{Kind: kind, Namespace: "shop", Name: "web", Replicas: replicas}
+	w.SetPodsFromTemplate(apiVersion, &corev1.PodTemplateSpec{Annotations: annotations})
 	stored := &subnetdemand.Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "12345"},
-		Demand: subnetdemand.Demand{Replicas: replicas},
+		APIVersion: apiVersion, Kind: kind, Namespace: "shop", Name: "web", UID: "12345",
+		Replicas: replicas,
 	}
 	stored.Request, stored.Err = application.ParseRequest(annotations)
 	c := &PoolChoiceInputs{Settings: forecast.DefaultSettings(), Pools: forecast.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]PodNICsAndIPAMClaims{}}

@@ -182,7 +182,7 @@ func (c *PoolChoiceInputs) explainInterface(facts *forecast.Facts, pod *selectio
 func (c *PoolChoiceInputs) candidateNodes(pod *corev1.Pod) []corev1.Node {
 	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool { return !forecast.MayRunOn(pod, &n) })
 	if len(nodes) == 0 { // The nodes could not be read, or no node fits yet.
-		return []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}}
+		return []corev1.Node{{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}
 	}
 	return nodes
 }

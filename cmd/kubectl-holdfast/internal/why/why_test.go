@@ -6,13 +6,12 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
 
 func TestNodesAreThoseOnWhichThePodMayRun(t *testing.T) {
 	node := func(name, rack, taint string) corev1.Node {
-		n := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"rack": rack}}}
+		n := corev1.Node{Name: name, Labels: map[string]string{"rack": rack}}
 		if taint != "" {
 			n.Spec.Taints = []corev1.Taint{{Key: taint, Effect: corev1.TaintEffectNoSchedule}}
 		}

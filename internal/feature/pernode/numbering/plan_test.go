@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/pernode"
@@ -17,7 +16,7 @@ import (
 
 // poolFor returns a pool with parts of 256 addresses, for the nodes whose names are the given letters.
 func poolFor(subnet, nodes string) pernode.Pool {
-	pool, _ := pernode.Parse(&v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: nodes}, Spec: v2beta1.IPPoolSpec{
+	pool, _ := pernode.Parse(&v2beta1.SpiderIPPool{Name: nodes, Spec: v2beta1.IPPoolSpec{
 		Subnet: subnet, PerNode: &v2beta1.PerNode{PrefixLength: 24}, NodeName: strings.Split(nodes, ""),
 	}})
 	return pool
@@ -25,8 +24,8 @@ func poolFor(subnet, nodes string) pernode.Pool {
 
 // parseNodes reads a list such as "a b=1 c~2", in which b has its number from an administrator, and c from the controller.
 func parseNodes(text string) (nodes []*corev1.Node) {
-	for _, word := range strings.Fields(text) {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: word[:1], UID: "present"}}
+	for word := range strings.FieldsSeq(text) {
+		node := &corev1.Node{Name: word[:1], UID: "present"}
 		if len(word) > 1 {
 			node.Labels = map[string]string{v2beta1.LabelNodeNumber: word[2:]}
 		}

@@ -35,7 +35,7 @@ func parse[T any](t *testing.T, text string) *T {
 // nodes returns two nodes in rack a, one in rack b, and one without labels.
 func nodes() (all []corev1.Node) {
 	for _, n := range [][3]string{{"a1", "a", "0"}, {"a2", "a", "01"}, {"b1", "b", "2"}, {"x"}} {
-		all = append(all, corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n[0]}})
+		all = append(all, corev1.Node{Name: n[0]})
 		if n[1] != "" {
 			all[len(all)-1].Labels = map[string]string{"rack": n[1], v2beta1.LabelNodeNumber: n[2]}
 		}
@@ -58,11 +58,10 @@ func newInputs(t *testing.T) *affinity.Inputs {
 		pools[name] = parse[v2beta1.SpiderIPPool](t, fmt.Sprintf("{metadata: {name: %s}, spec: {%s}}", name, spec))
 	}
 	pools["full"].Status.Conditions = []metav1.Condition{{Type: v2beta1.ConditionExhausted, Status: metav1.ConditionTrue}}
-	in := &affinity.Inputs{Nodes: map[string]*corev1.Node{"a1": &nodes()[0]}, Facts: forecast.Facts{
+	in := &affinity.Inputs{Nodes: map[string]*corev1.Node{"a1": &nodes()[0]},
 		Settings: forecast.DefaultSettings(), Keeping: identity.NewRules(true, true, nil),
 		Pools: pools, Networks: map[string]forecast.Network{}, Namespace: &metav1.PartialObjectMetadata{}, Sources: feature.PoolSources(),
-		IPAMClaims: map[string]*ipamclaim.IPAMClaim{"held": {ObjectMeta: metav1.ObjectMeta{Name: "held"}, Spec: ipamclaim.Spec{Network: "lan"}, Status: ipamclaim.Status{IPs: []string{"10.1.0.3/24"}}}},
-	}}
+		IPAMClaims: map[string]*ipamclaim.IPAMClaim{"held": {ObjectMeta: metav1.ObjectMeta{Name: "held"}, Spec: ipamclaim.Spec{Network: "lan"}, Status: ipamclaim.Status{IPs: []string{"10.1.0.3/24"}}}}}
 	for name, config := range map[string]string{
 		"lan":     `"master": "ens1", "ipam": {"type": "spiderpool"}`,
 		"san":     `"plugins": [{"type": "ifacer"}, {"bridge": "br0", "vlan": 7, "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["both"]}}]`,

@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // mayGoToNewNode reports whether an autoscaler could add a node that suits a successor, and that is not allowed now.
@@ -15,7 +14,7 @@ func (in *Inputs) mayGoToNewNode(successor *corev1.Pod, isAllowedNow func(*corev
 	suits := requirementOf(successor)
 	isGained := func(labels map[string]string) bool {
 		delete(labels, corev1.LabelHostname) // No pod can ask for the name of a new node.
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "(new)", Labels: labels}}
+		node := &corev1.Node{Name: "(new)", Labels: labels}
 		return suits(node) && !isAllowedNow(node)
 	}
 	for _, t := range requiredTermsOf(successor) {

@@ -134,7 +134,7 @@ func (i *podInterface) keepAddressesBeforeBackup() {
 		}
 		found := slices.IndexFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(was.Addr) })
 		if found >= 0 && !i.keepsAddressOfVersion(was.Addr.Is6()) {
-			i.kept = append(i.kept, keptAddress{KeptAddress: selection.KeptAddress{Addr: was.Addr, Interface: was.Interface, Pool: pools[found].Name}})
+			i.kept = append(i.kept, keptAddress{Addr: was.Addr, Interface: was.Interface, Pool: pools[found].Name})
 		}
 	}
 }

@@ -48,10 +48,9 @@ func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 		return nil, fmt.Errorf("the device with link %q and PCI address %q is not allocated to the claim under any of the names %q: "+
 			"use a version of DRANET that names its devices as 1.5 does", r.Device.LinkName, r.Device.PCIAddress, r.Device.possibleDeviceNames())
 	}
-	q := &cni.AddRequest{Network: dra.Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
+	q := &cni.AddRequest{Network: dra.Driver + "/" + r.Config.Profile, CleanGateway: true,
 		ContainerID: string(r.Claim.Metadata.UID) + "/" + nic.Device, Interface: nic.Interface,
-		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID},
-	}}
+		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID}}
 	for _, p := range r.Config.Interface.Addresses {
 		q.Chosen = append(q.Chosen, p.Addr())
 	}

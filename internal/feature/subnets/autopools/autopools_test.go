@@ -16,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -83,7 +82,7 @@ func manySubnets(s *site) {
 	for i := range 10 {
 		other := *s
 		other.name, other.network = fmt.Sprint("site-", i), fmt.Sprintf("10.7.%d.", i)
-		_, err := s.Kube().Namespaces().Create(s.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: other.name}}, metav1.CreateOptions{})
+		_, err := s.Kube().Namespaces().Create(s.Context(), &corev1.Namespace{Name: other.name}, metav1.CreateOptions{})
 		s.must(err)
 		other.createSubnet(9)
 		other.apply("Deployment", "web", "replicas: 1")
@@ -103,7 +102,7 @@ func manySubnets(s *site) {
 func longSurvey(s *site) {
 	s.listingTakes = 50 * time.Second
 	create := func(i int) {
-		_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", i)}, Spec: v2beta1.IPPoolSpec{
+		_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{Name: fmt.Sprint("p", i), Spec: v2beta1.IPPoolSpec{
 			Subnet: fmt.Sprintf("10.8.%d.0/24", i), IPs: v2beta1.Ranges{fmt.Sprintf("10.8.%d.1", i)},
 		}}, metav1.CreateOptions{})
 		s.must(err)
@@ -149,7 +148,7 @@ func manyPools(s *site) {
 // createPool creates a pool by hand, with the addresses 1 and 2 of a /24 that begins with network.
 func (s *site) createPool(name, network string) {
 	s.Helper()
-	_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+	_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{
 		Subnet: network + "0/24", IPs: v2beta1.Ranges{network + "1-" + network + "2"},
 	}}, metav1.CreateOptions{})
 	s.must(err)
@@ -173,7 +172,7 @@ func grownSubnet(s *site) {
 	s.createSubnet(9)
 	cached := apitest.Must[*v2beta1.SpiderSubnet](s)(s.Kinds().Subnets().Get(s.Context(), s.name, metav1.GetOptions{}))
 	s.patchSubnet(`{"spec": {"subnet": "10.6.0.0/23", "ips": ["10.6.0.1-10.6.1.9"]}}`)
-	if err := (&reconciler{Term: reconcile.Term{Cluster: s.Client}}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
+	if err := (&reconciler{Cluster: s.Client}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
 		s.Errorf("the plan goes on with the pools of the smaller network: %v", err)
 	}
 }
@@ -361,8 +360,8 @@ func foreignAddress(s *site) {
 			`[{"interface": "net1", "ips": ["N2"]}, {"interface": "net2", "ips": ["N3"]}, {"interface": "net3", "ips": ["N4"]}, {"interface": "net4", "ips": ["N5"]}]`, "N", s.network),
 	}} {
 		pod := apitest.Must[*corev1.Pod](s)(s.Kube().Pods(s.name).Create(s.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
-			Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "a", Image: "none"}}},
+			Name: name, Annotations: annotations,
+			Spec: corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "a", Image: "none"}}},
 		}, metav1.CreateOptions{}))
 		addr := map[string]string{"old": s.network + "1", "liar": "192.168.0.1"}[name]
 		pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: addr, PodIPs: []corev1.PodIP{{IP: addr}}}
@@ -411,9 +410,9 @@ func restoredPods(s *site) {
 	for name, last := range map[string]string{"db-0": "2", "web-5d9f-abcde": "9"} {
 		labels := map[string]string{application.RestoreLabel: "r", "pod-template-hash": "5d9f", "statefulset.kubernetes.io/pod-name": "db-0"}
 		apitest.Must[*corev1.Pod](s)(s.Kube().Pods(s.name).Create(s.Context(), &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels, Annotations: map[string]string{
+			Name: name, Labels: labels, Annotations: map[string]string{
 				application.SubnetAnnotation: `{"ipv4": ["site"]}`, "k8s.v1.cni.cncf.io/network-status": `[{"ips": ["` + s.network + last + `"]}]`,
-			}},
+			},
 			Spec: corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "a", Image: "none"}}},
 		}, metav1.CreateOptions{}))
 	}

@@ -68,7 +68,7 @@ func newSite(t *testing.T, c *memtest.Cluster) *site {
 	config := c.Config()
 	s := &site{T: t, Client: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)), config: config, dynamic: dynamic.NewForConfigOrDie(config), name: "site", network: "10.6.1."}
 	c.Define("clonesets", memapi.Kind{APIVersion: "apps.kruise.io/v1alpha1", Kind: "CloneSet", Empty: &unstructured.Unstructured{}})
-	c.Put("namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.name}})
+	c.Put("namespaces", &corev1.Namespace{Name: s.name})
 	return s
 }
 
@@ -137,7 +137,7 @@ func (s *site) startController() (sent *requests, stop func()) {
 // createSubnet creates the subnet with the addresses from 1 to last.
 func (s *site) createSubnet(last int) {
 	s.Helper()
-	_, err := s.Kinds().Subnets().Create(s.Context(), &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: s.name}, Spec: v2beta1.SubnetSpec{
+	_, err := s.Kinds().Subnets().Create(s.Context(), &v2beta1.SpiderSubnet{Name: s.name, Spec: v2beta1.SubnetSpec{
 		Subnet: s.network + "0/24", Gateway: s.network + "254", IPs: v2beta1.Ranges{fmt.Sprintf("%s1-%[1]s%d", s.network, last)},
 	}}, metav1.CreateOptions{})
 	s.must(err)

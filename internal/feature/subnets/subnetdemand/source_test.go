@@ -29,7 +29,7 @@ func (l poolList) Get(name string) (*v2beta1.SpiderIPPool, bool) {
 // automatic returns the pool of a StatefulSet, as Spiderpool writes it: without spec.namespaceName.
 func automatic(name, cidr, namespace, set, subnet, ifname string) *v2beta1.SpiderIPPool {
 	p := NewPool(&Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: set},
+		APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: namespace, Name: set,
 	}, application.Use{Subnet: subnet, Interface: ifname})
 	p.Name, p.Spec = name, v2beta1.IPPoolSpec{Subnet: cidr, PodAffinity: p.Spec.PodAffinity}
 	return p
@@ -41,14 +41,13 @@ func inputWithSubnets(annotation string) selection.Input {
 	deleted := automatic("deleted", v4, "shop", "web", "lan", "eth0")
 	deleted.DeletionTimestamp = &metav1.Time{}
 	return selection.Input{
-		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		Pod: &corev1.Pod{
 			Namespace: "shop", Name: "web-0", Annotations: map[string]string{application.SubnetListAnnotation: annotation},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", Controller: new(true)}},
-		}},
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", Controller: new(true)}}},
 		Namespace: &metav1.PartialObjectMetadata{}, Interface: "eth0", EnableIPv4: true, EnableIPv6: true,
 		Sources: []selection.Source{AutomaticPools},
 		Pools: poolList{
-			{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v2beta1.IPPoolSpec{Subnet: v4}}, deleted,
+			{Name: "a", Spec: v2beta1.IPPoolSpec{Subnet: v4}}, deleted,
 			automatic("web", v4, "shop", "web", "lan", "eth0"), automatic("web6", v6, "shop", "web", "lan6", "eth0"),
 			automatic("storage", v4, "shop", "web", "san", "net1"),
 			automatic("api", v4, "shop", "api", "lan", "eth0"), automatic("office", v4, "office", "web", "lan", "eth0"),

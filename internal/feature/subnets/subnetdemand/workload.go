@@ -161,11 +161,9 @@ func Decode(k application.Kind, object *unstructured.Unstructured) *Workload {
 // field, or nil.
 func DecodeFields(k application.Kind, object metav1.Object, valueAt func(path ...string) any) *Workload {
 	w := &Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion, Kind: k.Kind},
-		ObjectMeta: metav1.ObjectMeta{
-			Name: object.GetName(), Namespace: object.GetNamespace(), UID: object.GetUID(), ResourceVersion: object.GetResourceVersion(),
-			CreationTimestamp: object.GetCreationTimestamp(), DeletionTimestamp: object.GetDeletionTimestamp(),
-		},
+		APIVersion: k.APIVersion, Kind: k.Kind,
+		Name: object.GetName(), Namespace: object.GetNamespace(), UID: object.GetUID(), ResourceVersion: object.GetResourceVersion(),
+		CreationTimestamp: object.GetCreationTimestamp(), DeletionTimestamp: object.GetDeletionTimestamp(),
 	}
 	f := fields(valueAt)
 	w.Demand = demandOf(k, f)

@@ -90,10 +90,9 @@ func TestPodAndItsWorkloadAgreeOnTheApplication(t *testing.T) {
 		{"CloneSet", "web-5d9f", hashed, "CloneSet shop/web-5d9f"},
 	} {
 		w := decode(t, c.kind, c.name, c.text)
-		id, _ := application.OfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		id, _ := application.OfPod(&corev1.Pod{
 			Namespace: "shop", CreationTimestamp: metav1.Unix(29971080*60, 0), Labels: map[string]string{"pod-template-hash": "5d9f"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: w.APIVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}},
-		}})
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: w.APIVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}}})
 		if hasOwnPool := len(w.Request.Uses) > 0 && w.Parent == (application.ID{}); id.String() != c.want || hasOwnPool != (id == w.ID()) {
 			t.Errorf("the pods of %s %s belong to %s, want %s; it asks for a pool of its own: %t", c.kind, c.name, id, c.want, hasOwnPool)
 		}
@@ -173,7 +172,7 @@ func FuzzParseRequest(f *testing.F) {
 	f.Add(`[{"interface": "net1", "ipv4": ["a"], "ipv6": ["b"]}]`, "+1")
 	f.Fuzz(func(t *testing.T, subnets, size string) {
 		r, _ := application.ParseRequest(map[string]string{application.SubnetListAnnotation: subnets, application.SizeAnnotation: size})
-		w := &Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Name: "web"}, Request: r}
+		w := &Workload{APIVersion: "apps/v1", Kind: "Deployment", Name: "web", Request: r}
 		for _, use := range r.Uses {
 			name := PoolName(w, use, func(string) bool { return false })
 			if errs := metavalidation.ValidateLabels(NewPool(w, use).Labels, nil); len(errs)+len(validation.IsDNS1123Subdomain(name)) > 0 || w.WantedAddresses(1) < 0 {

@@ -41,10 +41,9 @@ func (s *site) request(pod string, n byte) *lease.Endpoint {
 
 // restore adds the pod of a Deployment as Velero does.
 func (s *site) restore(namespace, app string, n byte) {
-	s.records.Restored = append(s.records.Restored, NewRestoredPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+	s.records.Restored = append(s.records.Restored, NewRestoredPod(&corev1.Pod{
 		Namespace: namespace, Name: fmt.Sprint(app, "-5d9f-", n), Labels: map[string]string{application.RestoreLabel: "r", "pod-template-hash": "5d9f"},
-		Annotations: map[string]string{application.SubnetAnnotation: `{"ipv4":["lan"]}`, "k8s.v1.cni.cncf.io/network-status": fmt.Sprintf(`[{"ips":["%s"]}]`, host(n))},
-	}}))
+		Annotations: map[string]string{application.SubnetAnnotation: `{"ipv4":["lan"]}`, "k8s.v1.cni.cncf.io/network-status": fmt.Sprintf(`[{"ips":["%s"]}]`, host(n))}}))
 }
 
 func TestRequestedAddressesReachTheirPoolsInAnyOrder(t *testing.T) {

@@ -31,7 +31,7 @@ type site struct {
 func newSite(t testing.TB, ips ...string) *site {
 	s := &site{TB: t, State: State{
 		Name: "lan", SpareAddresses: 1, AwaitsSurveys: true, Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
-		Subnet:          &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: ips}},
+		Subnet:          &v2beta1.SpiderSubnet{Name: "lan", Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: ips}},
 		NamespaceLabels: func(name string) (map[string]string, bool) { return map[string]string{"team": name}, true },
 	}}
 	s.FindWorkload = func(id application.ID) (*subnetdemand.Workload, bool) {
@@ -50,10 +50,10 @@ func newSite(t testing.TB, ips ...string) *site {
 func (s *site) deploy(name string, replicas int64) *subnetdemand.Workload {
 	s.Now = s.Now.Add(time.Second)
 	w := &subnetdemand.Workload{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(fmt.Sprint("uid-", s.Now.Unix()%100000)), CreationTimestamp: metav1.NewTime(s.Now)},
-		Demand:     subnetdemand.Demand{Replicas: replicas},
-		Request:    application.Request{Uses: []application.Use{{Subnet: "lan", Interface: "eth0", IPVersion: s.Subnet.Spec.AsPool().Family()}}, Reclaim: true},
+		APIVersion: "apps/v1", Kind: "Deployment",
+		Namespace: "shop", Name: name, UID: types.UID(fmt.Sprint("uid-", s.Now.Unix()%100000)), CreationTimestamp: metav1.NewTime(s.Now),
+		Replicas: replicas,
+		Request:  application.Request{Uses: []application.Use{{Subnet: "lan", Interface: "eth0", IPVersion: s.Subnet.Spec.AsPool().Family()}}, Reclaim: true},
 	}
 	s.Workloads = append(s.Workloads, w)
 	return w
@@ -67,7 +67,7 @@ func (s *site) lose(w *subnetdemand.Workload) {
 }
 
 func (s *site) writePool(name string, ips ...string) {
-	s.Pools = append(s.Pools, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: s.Subnet.Spec.Subnet, IPs: ips}})
+	s.Pools = append(s.Pools, &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{Subnet: s.Subnet.Spec.Subnet, IPs: ips}})
 }
 
 // block adds a block with the address, and returns it for a lease or a pin.

@@ -46,8 +46,8 @@ func TestJobUsesThePoolOfTheCronJobThatOwnsItUnderAnyName(t *testing.T) {
 	s.create("Job", "queued", "", "suspend: true", "")
 	s.want("dump=1-3 dump-48213377=4-5")
 	for job, want := range map[string]bool{"manual": true, "dump-28122026": true, scheduled: true, "dump-48213377": false} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: metav1.NewTime(s.Now),
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "Job", Name: job, Controller: new(true)}}}}
+		pod := &corev1.Pod{Namespace: "shop", CreationTimestamp: metav1.NewTime(s.Now),
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "Job", Name: job, Controller: new(true)}}}
 		if got := application.ServesPod(s.poolOf("dump"), pod); got != want {
 			t.Errorf("the CronJob's pool serves the pod of %s: %t", job, got)
 		}

@@ -88,7 +88,7 @@ func TestAddressesThatNoPodCanGetAreMadeUpFor(t *testing.T) {
 	s.block(host).Pins = []lease.Pin{{Addr: host, Identity: lease.Holder{Kind: lease.HolderExternalHost}.Identity()}}
 	s.want("web=2-7")
 	s.assign("web", "10.6.0.4")
-	s.records.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{UID: "worker"}, Status: corev1.NodeStatus{
+	s.records.Nodes = []*corev1.Node{{UID: "worker", Status: corev1.NodeStatus{
 		Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}},
 	}}}
 	s.want("web=2-8")
@@ -445,7 +445,7 @@ func TestPoolMakesUpForADeletedNodeAndForThePinsOfOthers(t *testing.T) {
 	s.pin("db-old-0", 2)
 	s.want("db=1-5")
 	s.assign("db", "10.6.0.3")
-	s.records.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{UID: "worker"}}}
+	s.records.Nodes = []*corev1.Node{{UID: "worker"}}
 	s.want("db=1-5")
 	s.records.Nodes[0].UID = "successor"
 	s.want("db=1-6")

@@ -48,9 +48,8 @@ func NewRestoredPod(pod *corev1.Pod) *RestoredPod {
 	}
 	asked, _ := application.ParseRequest(pod.Annotations) // An invalid annotation names no subnet.
 	reported := cluster.ReportedAddresses(pod)
-	owners := application.CandidatesOfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: p.Namespace, Name: p.Name, CreationTimestamp: p.CreationTimestamp, OwnerReferences: p.OwnerReferences, Labels: pod.Labels,
-	}})
+	owners := application.CandidatesOfPod(&corev1.Pod{
+		Namespace: p.Namespace, Name: p.Name, CreationTimestamp: p.CreationTimestamp, OwnerReferences: p.OwnerReferences, Labels: pod.Labels})
 	for _, use := range asked.Uses {
 		i := slices.IndexFunc(reported, func(a lease.EndpointAddress) bool {
 			return a.Interface == use.Interface && a.Addr.Is4() == (use.IPVersion == 4) && a.Addr.Zone() == ""

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
@@ -22,26 +21,26 @@ const webPool = "auto4-web-eth0-12345"
 
 func webKey() application.PoolKey {
 	return application.PoolKey{
-		Application: application.NewID("apps/v1", "Deployment", "shop", "web"), Use: application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4},
+		Application: application.NewID("apps/v1", "Deployment", "shop", "web"), Subnet: "lan", Interface: "eth0", IPVersion: 4,
 	}
 }
 
 func (c *Cluster) web() *subnetdemand.Workload { return c.Workloads[webKey().Application] }
 
 func subnetWith(name, network string, ips ...string) *v2beta1.SpiderSubnet {
-	return &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.SubnetSpec{Subnet: network, IPs: ips}}
+	return &v2beta1.SpiderSubnet{Name: name, Spec: v2beta1.SubnetSpec{Subnet: network, IPs: ips}}
 }
 
 func poolWith(name, network string, ips ...string) *v2beta1.SpiderIPPool {
-	return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: network, IPs: ips}}
+	return &v2beta1.SpiderIPPool{Name: name, Spec: v2beta1.IPPoolSpec{Subnet: network, IPs: ips}}
 }
 
 // newCluster has a subnet of ten addresses, and a Deployment of two replicas that has no pool yet.
 func newCluster() *Cluster {
 	key := webKey()
 	web := &subnetdemand.Workload{
-		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "12345"},
-		Demand: subnetdemand.Demand{Replicas: 2}, Request: application.Request{Uses: []application.Use{key.Use}, Reclaim: true},
+		APIVersion: "apps/v1", Kind: "Deployment", Namespace: "shop", Name: "web", UID: "12345",
+		Replicas: 2, Request: application.Request{Uses: []application.Use{key.Use}, Reclaim: true},
 	}
 	return &Cluster{
 		Settings: application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}, Now: time.Unix(1e9, 0),

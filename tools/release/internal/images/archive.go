@@ -45,8 +45,8 @@ func Write(w io.Writer, at time.Time, images ...Image) error {
 		}
 		byDigest := full[:strings.LastIndex(full, ":")] + "@" + digest.String()
 		all = mutate.AppendManifests(all,
-			mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{refName: image.Name, containerdName: full}}},
-			mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: map[string]string{containerdName: byDigest}}})
+			mutate.IndexAddendum{Add: index, Annotations: map[string]string{refName: image.Name, containerdName: full}},
+			mutate.IndexAddendum{Add: index, Annotations: map[string]string{containerdName: byDigest}})
 	}
 	dir, err := os.MkdirTemp("", "images")
 	if err != nil {

@@ -38,7 +38,7 @@ func (i Image) index() (v1.ImageIndex, error) {
 			return nil, err
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},
+			Add: image, Platform: &v1.Platform{OS: "linux", Architecture: arch},
 		})
 	}
 	// Registries read the description of an image for several platforms from the index, not from the labels.
