@@ -9,6 +9,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -49,7 +50,7 @@ func fluxClaims(t *testing.T, c *chart) {
 				faults := validation.IsDNS1123Subdomain(object.GetName())
 				for _, set := range sets {
 					for _, value := range set {
-						faults = append(faults, validation.IsValidLabelValue(value)...)
+						faults = append(faults, content.IsLabelValue(value)...)
 					}
 				}
 				if len(faults) > 0 {

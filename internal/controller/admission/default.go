@@ -4,9 +4,9 @@ import (
 	"maps"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -75,7 +75,7 @@ func DesiredPoolLabels(p *v2beta1.SpiderIPPool) map[string]string {
 // withNetworkLabel returns the current labels plus the label key, whose value names the network of the spec.
 func withNetworkLabel(current map[string]string, key string, spec *v2beta1.IPPoolSpec) map[string]string {
 	value := strings.NewReplacer(".", "-", ":", "-", "/", "-").Replace(spec.Subnet)
-	if spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {
+	if spec.Family() == 0 || len(content.IsLabelValue(value)) > 0 {
 		return current
 	}
 	return labels.Merge(current, labels.Set{key: value})

@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	apiwatch "k8s.io/apimachinery/pkg/watch"
@@ -163,7 +164,7 @@ func (r *FactsReader) readIPAMClaims(ctx context.Context, pod *selection.Pod, in
 // webhook runs after Holdfast's, so a new pod does not refer to them yet.
 func (r *FactsReader) readGeneratedIPAMClaims(ctx context.Context, pod *selection.Pod, in *forecast.Facts) error {
 	allowed := slices.ContainsFunc(slices.Collect(maps.Values(in.Networks)), func(n forecast.Network) bool { return n.AllowsPersistentIPs })
-	if !allowed || pod.Machine == "" || len(validation.IsValidLabelValue(pod.Machine)) > 0 {
+	if !allowed || pod.Machine == "" || len(content.IsLabelValue(pod.Machine)) > 0 {
 		return nil
 	}
 	options, listed := metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}, 0

@@ -12,9 +12,9 @@ import (
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -291,7 +291,7 @@ func GroupLabelsPatch(smc *v2beta1.SpiderMultusConfig) []Operation {
 	labels := map[string]string{}
 	maps.Copy(labels, smc.Labels)
 	for _, key := range NetworkGroupAnnotationKeys() {
-		if value, ok := smc.Annotations[key]; ok && len(validation.IsValidLabelValue(value)) == 0 {
+		if value, ok := smc.Annotations[key]; ok && len(content.IsLabelValue(value)) == 0 {
 			labels[key] = value
 		}
 	}

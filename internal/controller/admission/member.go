@@ -11,7 +11,7 @@ import (
 
 	"go4.org/netipx"
 	admissionv1 "k8s.io/api/admission/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -46,7 +46,7 @@ func SubnetOfPool(p *v2beta1.SpiderIPPool, subnets []*v2beta1.SpiderSubnet) *v2b
 		if s.Name == p.Labels[application.LabelSubnet] {
 			return s
 		}
-		if len(s.Name) <= validation.LabelValueMaxLength { // Spiderpool's CRD accepts longer names.
+		if len(s.Name) <= content.LabelValueMaxLength { // Spiderpool's CRD accepts longer names.
 			candidates = append(candidates, s)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"go4.org/netipx"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
@@ -65,7 +65,7 @@ func findSchemaViolation(s *v2beta1.SpiderSubnet) (field, advice string) {
 	network, _ := spec.Prefix()
 	_, invalid := spec.Addresses()
 	switch {
-	case len(s.Name) > validation.LabelValueMaxLength:
+	case len(s.Name) > content.LabelValueMaxLength:
 		return "metadata.name", "it has more than 63 characters, so no pool can name it and the API server refuses changes of the object: replace it by one with a shorter name"
 	case invalid != nil:
 		return "spec", invalid.Error()

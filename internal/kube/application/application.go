@@ -14,7 +14,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 // ID identifies an application. It has no UID, so a workload that is created again is the same application.
@@ -49,10 +49,10 @@ func splitAPIVersion(apiVersion string) (group, version string) {
 // ends with a hash of the whole name.
 func labelValue(name string) string {
 	const hashDigits = 16
-	if len(name) <= validation.LabelValueMaxLength {
+	if len(name) <= content.LabelValueMaxLength {
 		return name
 	}
-	return name[:validation.LabelValueMaxLength-hashDigits-1] + "-" + Hash(name)[:hashDigits]
+	return name[:content.LabelValueMaxLength-hashDigits-1] + "-" + Hash(name)[:hashDigits]
 }
 
 // Hash returns the SHA-256 of a text, in hexadecimal digits.

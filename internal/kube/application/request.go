@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
@@ -158,7 +159,7 @@ func (e *interfaceSubnets) uses() (uses []Use) {
 // mistake returns why the element is invalid, or "". earlier holds the uses of the elements before it.
 func (e *interfaceSubnets) mistake(earlier []Use) string {
 	switch {
-	case len(validation.IsValidLabelValue(e.Interface)) > 0:
+	case len(content.IsLabelValue(e.Interface)) > 0:
 		return fmt.Sprintf("%.70q is not the name of an interface", e.Interface)
 	case slices.ContainsFunc(earlier, func(u Use) bool { return u.Interface == e.Interface }):
 		return fmt.Sprintf("interface %q appears twice", e.Interface)
@@ -166,7 +167,7 @@ func (e *interfaceSubnets) mistake(earlier []Use) string {
 		return fmt.Sprintf("it names no subnet for interface %q", e.Interface)
 	}
 	for _, use := range e.uses() {
-		if len(use.Subnet) > validation.LabelValueMaxLength || len(validation.IsDNS1123Subdomain(use.Subnet)) > 0 {
+		if len(use.Subnet) > content.LabelValueMaxLength || len(validation.IsDNS1123Subdomain(use.Subnet)) > 0 {
 			return fmt.Sprintf("%.70q is not the name of a SpiderSubnet", use.Subnet)
 		}
 	}

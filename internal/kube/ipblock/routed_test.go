@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -33,7 +33,7 @@ func TestAddressOfALesseeIsReadAsWritten(t *testing.T) {
 		if got := NextHopFromLabels(labels, "a"); got != addr {
 			t.Errorf("%s became %s", addr, got)
 		}
-		if wrong := validation.IsValidLabelValue(EncodeNextHopLabel(addr)); len(wrong) > 0 {
+		if wrong := content.IsLabelValue(EncodeNextHopLabel(addr)); len(wrong) > 0 {
 			t.Errorf("%q is no value of a label: %q", EncodeNextHopLabel(addr), wrong)
 		}
 	}

@@ -230,6 +230,7 @@ func isAboutPodPrerequisite(files *manifest.Files, o *manifest.Object, message s
 		isNamed := strings.Contains(strings.ToLower(message), strings.ToLower(kind))
 		return isNamed && files.Find(schema.GroupKind{Group: group, Kind: kind}, namespace, name) != nil
 	}
+	//lint:ignore SA1019 A file may still have the former name, which the API server accepts.
 	return isDefined("", "ServiceAccount", o.Namespace, cmp.Or(pod.Spec.ServiceAccountName, pod.Spec.DeprecatedServiceAccount)) ||
 		isDefined("scheduling.k8s.io", "PriorityClass", "", pod.Spec.PriorityClassName) ||
 		isDefined("node.k8s.io", "RuntimeClass", "", *cmp.Or(pod.Spec.RuntimeClassName, new("")))
