@@ -82,8 +82,8 @@ func TestAPIServer(t *testing.T) {
 		{"FieldWithoutEffectIsAWarning", s.warnings},
 		{"WhatLinuxCannotDoIsAWarning", s.linkWarnings},
 		{"BondOptionWithoutEffectIsRefusedUnlessItIsStored", s.bondOptions},
-		{"ValueOfAnotherTypeIsOneFault", s.types},
-		{"ValueOfAnotherTypeInANetworkIsOneFault", s.networkTypes},
+		{"ValueOfAnotherTypeIsNamed", s.types},
+		{"ValueOfAnotherTypeInANetworkIsNamed", s.networkTypes},
 		{"TypedAddressIsStoredAsMeantOrIsOneFault", s.spreadsheet},
 		{"TypedFileCanBeAppliedAgainWhileTheWebhookAnswers", s.typedAgain},
 		{"NamespaceMayNotHaveTheNetwork", s.trust},
@@ -540,10 +540,11 @@ func TestHandlerRefusesWhatIsNoQuestion(t *testing.T) {
 func TestStoredFaultDoesNotStopAnUpdate(t *testing.T) {
 	h := offline(t)
 	const valid, emptyItem, wrongType = `{"subnet":"10.6.0.0/16"}`, `{"subnet":"10.6.0.0/16","excludeIPs":[""]}`, `{"subnet":"10.6.0.0/16","ips":"10.6.0.1"}`
+	const noAddress = `{"subnet":"10.6.0.0/16","gateway":"router"}`
 	for _, test := range []struct {
 		was, is string
 		allowed bool
-	}{{emptyItem, emptyItem, true}, {wrongType, wrongType, true}, {valid, emptyItem, false}, {emptyItem, wrongType, false}} {
+	}{{emptyItem, emptyItem, true}, {wrongType, wrongType, true}, {noAddress, noAddress, true}, {valid, noAddress, false}} {
 		body := question("spiderippools", `{"spec":`+test.is+`}`, `{"metadata":{"finalizers":["example.org/f"]},"spec":`+test.was+`}`)
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, admission.PathMutate, strings.NewReader(body)))

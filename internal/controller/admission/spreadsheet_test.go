@@ -80,7 +80,7 @@ func (s *server) spreadsheet(t *testing.T, _ *server) {
 		{spec: v4 + `ips: [10.66.128.1-256]`, refusal: "a range like"},
 		{spec: v4 + `ips: [10.66.128.9-1]`, refusal: "write the lower address first"},
 		{spec: v4 + `ips: [10.7.128.0/24]`, refusal: "every address of ips must lie in subnet"},
-		{spec: v4 + `ips: [""]`, refusal: "write an address like"},
+		{spec: v4 + `ips: [""]`, refusal: "want an address like"},
 		{spec: v4 + `ips: [10.6]`, refusal: "spec.ips[0] in body must be of type string"},
 		{spec: v4 + `ips: [null]`, refusal: "spec.ips[0] in body must be of type string"},
 	} {

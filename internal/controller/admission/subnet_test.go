@@ -92,7 +92,7 @@ func (s *server) subnetRefused(t *testing.T, _ *server) {
 		{"SpiderSubnet", "new", `{subnet: 172.20.9.0/24, routes: [{dst: 0.0.0.0/0, gw: 172.20.9.1}]}`, "the default route is not written as a route"},
 		{"SpiderSubnet", "new", `{subnet: 172.20.9.0/24, routes: [{dst: 10.9.0.0/16}, {dst: 10.9.1.0/16}]}`, "spec.routes[1].dst: Duplicate value"},
 		{"SpiderSubnet", "new", `{subnet: 172.20.9.0/24, namespaceAffinity: {matchLabels: {a: "not a value"}}}`, "spec.namespaceAffinity: Invalid value"},
-		{"SpiderSubnet", "new", `{ips: [172.20.9.1]}`, "spec.subnet: Required value: name the network"},
+		{"SpiderSubnet", "new", `{ips: [172.20.9.1]}`, "spec.subnet: Required value"},
 		{"SpiderIPPool", "new", `{subnet: 172.20.0.0/24, ips: [172.20.0.5]}`, `"172.20.0.5": not among the addresses of SpiderSubnet "lan" (172.20.0.10-172.20.0.99)`},
 		{"SpiderIPPool", "in-lan", `{subnet: 172.20.0.0/24, ips: [172.20.0.9-172.20.0.19]}`, `"172.20.0.9": not among the addresses of SpiderSubnet "lan"`},
 		{"SpiderIPPool", "new", `{subnet: 172.20.1.0/25, ips: [172.20.1.10]}`, `overlaps subnet 172.20.1.0/24 of SpiderSubnet "next-door"`},

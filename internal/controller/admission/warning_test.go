@@ -103,7 +103,7 @@ func (s *server) types(t *testing.T, _ *server) {
 		`{subnet: 10.32.0.0/24, ipVersion: "4"}`:                 {`spec.ipVersion in body must be of type integer`},
 		`{subnet: 10.32.0.0/24, ipVersion: "4", default: "yes"}`: {`spec.ipVersion in body must be of type integer`, `spec.default in body must be of type boolean`},
 		`{subnet: 10.32.0.0/24, ips: 10.32.0.1}`:                 {`spec.ips in body must be of type array`},
-		`{subnet: 10.32.0.0/24, routes: [{dst: 7, gw: a}]}`:      {`spec.routes[0].dst in body must be of type string`},
+		`{subnet: 10.32.0.0/24, routes: [{dst: 7, gw: 10.32.0.1}]}`:      {`spec.routes[0].dst in body must be of type string`},
 		`{subnet: 10.32.0.0/24, ipVersion: 5}`:                   {`spec.ipVersion: Unsupported value: 5`},
 		`{ips: [10.32.0.1]}`:                                     {`spec.subnet: Required value`},
 	} {

@@ -99,7 +99,7 @@ func (n *Network) parse(text string) error {
 	}
 	err := bounded.JSON(text, &list)
 	wrong, isWrongType := errors.AsType[*json.UnmarshalTypeError](err)
-	isOtherPluginsKey := isWrongType && wrong.Field != "" && !strings.EqualFold(wrong.Field, "plugins")
+	isOtherPluginsKey := isWrongType && wrong.Field != "" && !strings.EqualFold(strings.TrimRight(wrong.Field, "0123456789."), "plugins")
 	if err != nil && !isOtherPluginsKey { // Such a key stays empty, and the others are decoded.
 		return err
 	}

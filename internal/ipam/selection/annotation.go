@@ -245,11 +245,11 @@ func decodeListAnnotation[T any](annotations map[string]string, key, example str
 // describeJSONError returns the message of a JSON error without the names of Go types.
 func describeJSONError(err error) string {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
-	switch {
-	case !ok:
+	if !ok {
 		return err.Error()
-	case wrong.Field == "":
-		return "unexpected " + wrong.Value
 	}
-	return "unexpected " + wrong.Value + " for " + wrong.Field
+	if key := strings.TrimLeft(wrong.Field, "0123456789."); key != "" { // The path may begin with an index in a list.
+		return "unexpected " + wrong.Value + " for " + key
+	}
+	return "unexpected " + wrong.Value
 }

@@ -30,6 +30,9 @@ type Watch struct {
 	restores int
 	ctx      context.Context
 	end      context.CancelFunc
+	// open ends when the client closes the watch.
+	open  context.Context
+	close context.CancelFunc
 
 	// seen is the version up to which the changes have become events. due has the events that are not sent yet.
 	seen   uint64
@@ -55,6 +58,7 @@ func (s *Server) watch(ctx context.Context, r *resource, q Request) (*http.Respo
 	defer s.mu.Unlock()
 	w := &Watch{server: s, resource: r, request: q, selected: selected, restores: s.past.restores, seen: s.version}
 	w.ctx, w.end = context.WithTimeout(ctx, timeout)
+	w.open, w.close = context.WithCancel(context.Background())
 	switch version, known := s.parseResourceVersion(from); {
 	case streamsList || from == "" || from == "0":
 		for _, o := range selected.among(r.objects) {
@@ -136,13 +140,10 @@ func (w *Watch) Read(p []byte) (int, error) {
 }
 
 func (w *Watch) send() {
-	n := len(w.due)
-	if w.Pace != nil {
-		var err error
-		if n, err = w.Pace(n); err != nil {
-			w.fail(err)
-			return
-		}
+	n, err := w.awaitPace(len(w.due))
+	if err != nil {
+		w.fail(err)
+		return
 	}
 	for _, event := range w.due[:n] {
 		w.unread.Write(event)
@@ -150,8 +151,29 @@ func (w *Watch) send() {
 	w.due = w.due[n:]
 }
 
-// Close ends the watch.
+// awaitPace returns the result of Pace, or an error once the watch is closed. A client waits in Close for its reader.
+func (w *Watch) awaitPace(due int) (int, error) {
+	if w.Pace == nil {
+		return due, nil
+	}
+	var n int
+	paced := make(chan error, 1)
+	go func() {
+		var err error
+		n, err = w.Pace(due)
+		paced <- err
+	}()
+	select {
+	case err := <-paced:
+		return n, err
+	case <-w.open.Done():
+		return 0, w.open.Err()
+	}
+}
+
+// Close ends the watch, and a Read that waits.
 func (w *Watch) Close() error {
+	w.close()
 	w.end()
 	return nil
 }
