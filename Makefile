@@ -103,7 +103,7 @@ shuffle: test-programs ## the tests of every package in random order, on busy co
 	wait $$! && exit $$failed
 
 # The tests of the manual and the chart only read texts.
-race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease, by default all; SHORT=yes: without the longest tests)
+race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease/..., by default all; SHORT=yes: without the longest tests)
 	@mkdir -p $(RESULTS)
 	packages=$$(go list $(or $(PACKAGES),$(LONGEST) ./...) | grep -vE '/(docs|charts)$$')
 	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $(if $(SHORT),-short) $$packages
@@ -238,7 +238,7 @@ scale-controller: build $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm ## the con
 
 microbench: ## the hot paths with their allocations, ten times, for benchstat (into build/bench/micro.txt)
 	@mkdir -p $(BUILD)/bench
-	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease ./agent/journal ./internal/kube/ipblock ./internal/ipam/selection ./cni | tee $(BUILD)/bench/micro.txt
+	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease/... ./agent/journal ./internal/kube/ipblock ./internal/ipam/selection ./cni | tee $(BUILD)/bench/micro.txt
 
 kind-up: ## start the kind cluster, or reuse it
 	@kind/up

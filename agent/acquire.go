@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -38,7 +38,7 @@ const (
 // assign gets an interface its addresses. Each round gathers the facts, lists the candidates (candidates.go), and
 // asks the lessee for the first of each IP version. After a failure, the ADD waits if that can help. Otherwise it
 // drops the candidate that has failed, and goes on with the next.
-func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry, err error) {
+func (a *Agent) assign(ctx context.Context, x *addition) (entries []lessee.Entry, err error) {
 	w := addressWait{agent: a, began: time.Now()}
 	defer w.end()
 	for {
@@ -70,7 +70,7 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry,
 
 // resumeWithoutPools serves an interface whose annotations are invalid, or name no pool. It can get only the
 // addresses that are kept for it, and waits rather than lose one of them.
-func (a *Agent) resumeWithoutPools(ctx context.Context, x *addition) ([]lease.Entry, error) {
+func (a *Agent) resumeWithoutPools(ctx context.Context, x *addition) ([]lessee.Entry, error) {
 	if !x.Request.Sticky || x.In.Renumbering.Replacing {
 		return nil, x.PoolsErr
 	}
@@ -94,7 +94,7 @@ type addressWait struct {
 }
 
 // beginAttempt counts the pod as waiting for the request's pools.
-func (w *addressWait) beginAttempt(r *lease.Request) {
+func (w *addressWait) beginAttempt(r *lessee.Request) {
 	if w.unmark != nil {
 		defer w.unmark()
 	}
@@ -118,14 +118,14 @@ func (w *addressWait) isOverdue(ctx context.Context) bool {
 // awaitRemedy waits until the cause of a failure may have gone, and then returns nil. It returns an error if waiting
 // cannot help, or has taken too long.
 func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure error) error {
-	exhausted, isExhausted := errors.AsType[*lease.ExhaustedError](failure)
-	taken, isTaken := errors.AsType[*lease.TakenError](failure)
+	exhausted, isExhausted := errors.AsType[*lessee.ExhaustedError](failure)
+	taken, isTaken := errors.AsType[*lessee.TakenError](failure)
 	lacksPool := errors.Is(failure, selection.ErrPoolAwaited)
 	_, mayPass := errors.AsType[agentapi.NotYetError](failure)
 	isEmpty := isExhausted && !anyPoolHasAddresses(exhausted.Pools, x.Request.Families)
 	helps := false
 	switch {
-	case errors.Is(failure, lease.ErrUnsurveyed):
+	case errors.Is(failure, lessee.ErrUnsurveyed):
 		return w.agent.surveys.awaitSurveys(ctx, x, failure)
 	case lacksPool, isEmpty && slices.ContainsFunc(x.Pools(), application.IsAutomatic):
 		helps = w.awaitAutomaticPool(ctx, x)
@@ -133,7 +133,7 @@ func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure erro
 		helps = !taken.InConflict() && w.pause(ctx, x)
 	case mayPass:
 		helps = w.pause(ctx, x)
-	case isExhausted && !isEmpty, !isExhausted && errors.Is(failure, lease.ErrSearching):
+	case isExhausted && !isEmpty, !isExhausted && errors.Is(failure, lessee.ErrSearching):
 		w.askForFreeAddress(ctx, x, exhausted)
 		helps = w.pause(ctx, x)
 	}
@@ -144,7 +144,7 @@ func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure erro
 }
 
 // askForFreeAddress puts the pod in the queue, and lets the node yield the leases that it does not need.
-func (w *addressWait) askForFreeAddress(ctx context.Context, x *addition, exhausted *lease.ExhaustedError) {
+func (w *addressWait) askForFreeAddress(ctx context.Context, x *addition, exhausted *lessee.ExhaustedError) {
 	a, r := w.agent, &x.Request
 	pools := awaitedPools(exhausted, r.Families)
 	if w.leaveQueue == nil {
@@ -186,7 +186,7 @@ func (w *addressWait) hasTime(ctx context.Context, x *addition) bool {
 
 // awaitedPools returns the names of the pools that an ADD waits for: the exhausted pools or, while the search
 // for free addresses is still running, all requested pools.
-func awaitedPools(exhausted *lease.ExhaustedError, families [][]lease.Pool) (pools []string) {
+func awaitedPools(exhausted *lessee.ExhaustedError, families [][]lessee.Pool) (pools []string) {
 	if exhausted != nil {
 		return exhausted.Pools
 	}
@@ -200,8 +200,8 @@ func awaitedPools(exhausted *lease.ExhaustedError, families [][]lease.Pool) (poo
 
 // anyPoolHasAddresses reports whether any of the named pools contains an address, free or not. A pool is
 // empty if its spec lists no addresses, or if all are reserved.
-func anyPoolHasAddresses(names []string, families [][]lease.Pool) bool {
-	return slices.ContainsFunc(slices.Concat(families...), func(p lease.Pool) bool {
+func anyPoolHasAddresses(names []string, families [][]lessee.Pool) bool {
+	return slices.ContainsFunc(slices.Concat(families...), func(p lessee.Pool) bool {
 		return slices.Contains(names, p.Name) && len(p.Ranges.Ranges()) > 0
 	})
 }

@@ -18,10 +18,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
-// [Agent.assign], [lease.Lessee.Acquire], and the journal.
+// [Agent.assign], [lessee.Lessee.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
 	isFirstNICOfPod := dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, isFirstNICOfPod); err != nil {
@@ -73,7 +74,7 @@ func (a *Agent) decodePod(pod *corev1.Pod) *selection.Pod {
 }
 
 // buildAddResponse returns the result of an ADD for the addresses of one interface. pod may be nil.
-func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
+func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lessee.Entry) (*cni.AddResult, error) {
 	result := &cni.AddResult{LinkDetection: a.config.EnableLinkDetection}
 	for _, e := range entries {
 		if !e.PoolKnown() {
@@ -118,7 +119,7 @@ func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest
 		return nil, agentapi.InvalidConfigError(fmt.Errorf("the name of the network or of its link is too long: %w", err))
 	}
 	// Until the informers have synced, every pool would seem to be missing.
-	if err := a.checkReadyToAssign(); errors.Is(err, lease.ErrNotStarted) {
+	if err := a.checkReadyToAssign(); errors.Is(err, lessee.ErrNotStarted) {
 		return nil, err
 	}
 	current, err := a.pods.ForAdd(ctx, q.Pod)

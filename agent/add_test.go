@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // TestAddWaitsForAnAddressThatAnotherNodeGivesBack has one address and two
@@ -66,10 +66,10 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	pod := s.pod(t, "early", "late")
 	eventually(t, func() bool { _, ok := a.pods.Cached(pod.Namespace, pod.Name); return ok }, "the agent sees the pod")
 	p := detailed(t, "10.44.0.1-10.44.0.9")
-	r := lease.Request{
-		Owner:     lease.Owner{PodUID: string(pod.UID), Interface: "eth0"},
+	r := lessee.Request{
+		Owner:     lessee.Owner{PodUID: string(pod.UID), Interface: "eth0"},
 		Container: "sandbox", Namespace: pod.Namespace, Pod: pod.Name,
-		Families: [][]lease.Pool{{p}},
+		Families: [][]lessee.Pool{{p}},
 	}
 	wanted := func(when string, want int) {
 		t.Helper()

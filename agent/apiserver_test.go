@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // claim leases three addresses of a block to the agent's node, and returns the
@@ -89,7 +90,7 @@ func TestNodeThatIsTrustedAgainKnowsWhatItLost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := a.lessee.Ready(); !errors.Is(err, lease.ErrCutOff) {
+	if err := a.lessee.Ready(); !errors.Is(err, lessee.ErrCutOff) {
 		t.Errorf("after a hold-down without a heartbeat: %v", err)
 	}
 	beat(t, a)
@@ -168,9 +169,9 @@ func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 	p := detailed(t, ranges)
 	q := &cni.AddRequest{Network: "net",
 		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"}}
-	_, err := a.lessee.Acquire(t.Context(), lease.Request{
+	_, err := a.lessee.Acquire(t.Context(), lessee.Request{
 		Owner: sandboxOf(q.Attachment).Owner, Container: q.ContainerID, Network: q.Network,
-		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lease.Pool{{p}},
+		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lessee.Pool{{p}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -210,10 +211,10 @@ func TestNodeWithoutObjectDoesNotGoByItsJournal(t *testing.T) {
 func acquire(t *testing.T, a *Agent, pod *corev1.Pod, ranges string) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
-	entries, err := a.lessee.Acquire(t.Context(), lease.Request{
-		Owner:     lease.Owner{PodUID: string(pod.UID), Interface: "eth0"},
+	entries, err := a.lessee.Acquire(t.Context(), lessee.Request{
+		Owner:     lessee.Owner{PodUID: string(pod.UID), Interface: "eth0"},
 		Container: "sandbox-of-" + pod.Name, Namespace: pod.Namespace, Pod: pod.Name,
-		Families: [][]lease.Pool{{p}},
+		Families: [][]lessee.Pool{{p}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -223,8 +224,8 @@ func acquire(t *testing.T, a *Agent, pod *corev1.Pod, ranges string) netip.Addr 
 
 // has reports whether the agent knows the address as the pod's.
 func has(a *Agent, pod *corev1.Pod, addr netip.Addr) bool {
-	return a.lessee.Has(lease.Sandbox{
-		Owner: lease.Owner{PodUID: string(pod.UID), Interface: "eth0"}, Container: "sandbox-of-" + pod.Name,
+	return a.lessee.Has(lessee.Sandbox{
+		Owner: lessee.Owner{PodUID: string(pod.UID), Interface: "eth0"}, Container: "sandbox-of-" + pod.Name,
 	}, addr)
 }
 
@@ -383,7 +384,7 @@ func TestStatusOfPodsTellsWhatALostJournalKnew(t *testing.T) {
 	if err := a.loadLeases(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	state := map[netip.Addr]lease.State{}
+	state := map[netip.Addr]lessee.State{}
 	for _, e := range a.lessee.Entries() {
 		state[e.Addr] = e.State
 		if e.Pod == "runs-on" && e.Detail == nil {
@@ -393,13 +394,13 @@ func TestStatusOfPodsTellsWhatALostJournalKnew(t *testing.T) {
 			t.Errorf("%s is for %s, which has ended, and not for %s", e.Addr, e.Pod, heir.Name)
 		}
 	}
-	want := map[netip.Addr]lease.State{
-		netip.MustParseAddr("10.8.0.1"):  lease.Assigned,
-		netip.MustParseAddr("10.8.0.2"):  lease.Assigned,
-		netip.MustParseAddr("10.8.0.3"):  lease.Cooling,
-		netip.MustParseAddr("10.8.0.17"): lease.Assigned,
-		netip.MustParseAddr("10.8.0.18"): lease.Cooling,
-		netip.MustParseAddr("10.8.0.19"): lease.Cooling,
+	want := map[netip.Addr]lessee.State{
+		netip.MustParseAddr("10.8.0.1"):  lessee.Assigned,
+		netip.MustParseAddr("10.8.0.2"):  lessee.Assigned,
+		netip.MustParseAddr("10.8.0.3"):  lessee.Cooling,
+		netip.MustParseAddr("10.8.0.17"): lessee.Assigned,
+		netip.MustParseAddr("10.8.0.18"): lessee.Cooling,
+		netip.MustParseAddr("10.8.0.19"): lessee.Cooling,
 	}
 	if diff := cmp.Diff(want, state, cmp.Comparer(func(x, y netip.Addr) bool { return x == y })); diff != "" {
 		t.Errorf("after the journal was lost (-want +got):\n%s", diff)

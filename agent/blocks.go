@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // blockResyncPeriod is how often the agent looks for leased blocks that are missing from its informer.
@@ -30,7 +31,7 @@ const blockResyncPeriod = 30 * time.Second
 // mu guards toReclaim, and is not held during any other call.
 type leaseWatcher struct {
 	*daemon.Daemon
-	lessee *lease.Lessee
+	lessee *lessee.Lessee
 	// changed is called when the lessee knows a new state of a block.
 	changed   func()
 	endpoints *endpoints.Writer
@@ -49,23 +50,23 @@ func newBlockInformer(c *cluster.Client, selector string) watch.Informer[*v1alph
 }
 
 // list fetches the blocks in which this node has leases, with a quorum read.
-func (b *leaseWatcher) list(ctx context.Context) (lease.Leases, error) {
+func (b *leaseWatcher) list(ctx context.Context) (lessee.Leases, error) {
 	list, err := b.Cluster.Kinds().IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: b.selector})
 	if err != nil {
-		return lease.Leases{}, fmt.Errorf("list this node's blocks: %w", err)
+		return lessee.Leases{}, fmt.Errorf("list this node's blocks: %w", err)
 	}
-	leases := lease.Leases{Version: list.ResourceVersion}
+	leases := lessee.Leases{Version: list.ResourceVersion}
 	for i := range list.Items {
 		block, err := b.Cluster.FromIPBlock(&list.Items[i])
 		if err != nil {
-			return lease.Leases{}, err
+			return lessee.Leases{}, err
 		}
 		leases.Blocks = append(leases.Blocks, block)
 	}
 	return leases, nil
 }
 
-// watch passes IPBlock events to [lease.Lessee]. A deletion event may be outdated, so the IPBlock is
+// watch passes IPBlock events to [lessee.Lessee]. A deletion event may be outdated, so the IPBlock is
 // fetched before the event takes effect.
 func (b *leaseWatcher) watch(ctx context.Context) error {
 	return b.informer.On(
@@ -91,7 +92,7 @@ func (b *leaseWatcher) watch(ctx context.Context) error {
 		})
 }
 
-// handleMissing calls [lease.Lessee.Missing] for an IPBlock that the informer does not have.
+// handleMissing calls [lessee.Lessee.Missing] for an IPBlock that the informer does not have.
 // If the node still has leases in the IPBlock afterwards, a user may have deleted it together with
 // SpiderEndpoints. The agent then checks the SpiderEndpoints of its own pods, because the controller cannot
 // restore them without the deleted pins. If the IPBlock could not be written, resync retries later.

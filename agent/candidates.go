@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // For each IP version, an interface gets the first of these candidates that works:
@@ -38,7 +38,7 @@ type addition struct {
 // lossReasonByAddress records why an interface does not get each address.
 type lossReasonByAddress = map[netip.Addr]string
 
-func (a *Agent) newAddition(ctx context.Context, q *cni.AddRequest, r lease.Request, pod *selection.Pod) (*addition, error) {
+func (a *Agent) newAddition(ctx context.Context, q *cni.AddRequest, r lessee.Request, pod *selection.Pod) (*addition, error) {
 	in, err := a.poolSelectionInput(pod, q)
 	if err != nil {
 		return nil, err

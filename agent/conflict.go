@@ -21,12 +21,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // probeFor returns how the plugin probes for an address of an ADD. The long probe is for cases in which another holder
 // is likely: a static address at its first use may be taking over from a machine.
-func (a *Agent) probeFor(e *lease.Entry) cni.Probe {
-	isFirstUseOfStatic := e.Sticky && e.Origin == lease.OriginNamed
+func (a *Agent) probeFor(e *lessee.Entry) cni.Probe {
+	isFirstUseOfStatic := e.Sticky && e.Origin == lessee.OriginNamed
 	switch {
 	case a.config.EnableIPConflictDetection:
 		return cni.ProbeRequired
@@ -62,7 +63,7 @@ func (r *recentConflicts) note(podUID string, addrs []netip.Addr, now time.Time)
 }
 
 // concern reports whether the pod or the address of an entry has had a conflict lately.
-func (r *recentConflicts) concern(e *lease.Entry, now time.Time) bool {
+func (r *recentConflicts) concern(e *lessee.Entry, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.at) > 0 && (now.Sub(r.at[e.Owner.PodUID]) <= conflictMemory || now.Sub(r.at[e.Addr.String()]) <= conflictMemory)
@@ -86,7 +87,7 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 	if err == nil && !hasRun {
 		aside, err = a.lessee.SetAside(ctx, sandboxOf(q.Attachment), usedBy, a.config.ConflictRest.Duration)
 	}
-	if errors.Is(err, lease.ErrNotHeld) {
+	if errors.Is(err, lessee.ErrNotHeld) {
 		return nil, &cni.Error{
 			Code:    uint(cnitypes.ErrInternal),
 			Message: fmt.Sprintf("%s: the conflict on %s was not recorded: not all of these addresses are assigned to interface %s of this sandbox", cni.AddFailed, join(addrs, ", ", netip.Addr.String), q.Interface),
@@ -117,8 +118,8 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 
 // hasIdentityRunWith asks the API server before an identity loses an address. The journal learns that a pod has run
 // only from a DEL, and takes the cache's word for it then. A pod that is gone may have run.
-func (a *Agent) hasIdentityRunWith(ctx context.Context, held []lease.Entry, addrs []netip.Addr) (bool, error) {
-	if !slices.ContainsFunc(held, func(e lease.Entry) bool { return e.Sticky && e.Replaceable() }) {
+func (a *Agent) hasIdentityRunWith(ctx context.Context, held []lessee.Entry, addrs []netip.Addr) (bool, error) {
+	if !slices.ContainsFunc(held, func(e lessee.Entry) bool { return e.Sticky && e.Replaceable() }) {
 		return false, nil
 	}
 	pod, err := a.pods.FetchPodOfEntry(ctx, held[0])
@@ -140,8 +141,8 @@ func (a *Agent) referenceTo(pod cni.Pod) *corev1.ObjectReference {
 // retryQuarantined ends the quarantine of one address if a pod can get no other, and reports whether it has. The probe
 // then shows whether the external host is still there. Each attempt of the runtime gets one such try.
 func (a *Agent) retryQuarantined(ctx context.Context, x *addition, failure error) bool {
-	exhausted, isExhausted := errors.AsType[*lease.ExhaustedError](failure)
-	taken, isTaken := errors.AsType[*lease.TakenError](failure)
+	exhausted, isExhausted := errors.AsType[*lessee.ExhaustedError](failure)
+	taken, isTaken := errors.AsType[*lessee.TakenError](failure)
 	isProbed := a.config.ProbeAddresses || a.config.EnableIPConflictDetection
 	if !isExhausted && !isTaken || !isProbed || x.CNI.AfterConflict || x.retriedQuarantined {
 		return false
@@ -151,7 +152,7 @@ func (a *Agent) retryQuarantined(ctx context.Context, x *addition, failure error
 		if isTaken {
 			return addr == taken.Addr
 		}
-		return slices.ContainsFunc(pools, func(p lease.Pool) bool { return slices.Contains(exhausted.Pools, p.Name) && p.Ranges.Contains(addr) })
+		return slices.ContainsFunc(pools, func(p lessee.Pool) bool { return slices.Contains(exhausted.Pools, p.Name) && p.Ranges.Contains(addr) })
 	})
 	return x.retriedQuarantined
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // coolDownShortener finds released addresses that may be reused before their cool-down ends. Two conditions must
@@ -29,8 +29,8 @@ func newCoolDownShortener(p *agentapi.Pods, netns netnsDir, c *daemon.Config) co
 }
 
 // entriesReusableNow returns the entries whose addresses may go to another pod now, before their cool-down ends.
-func (r *coolDownShortener) entriesReusableNow(entries []lease.Entry, recent []lease.Pool) []lease.Entry {
-	return slices.DeleteFunc(entries, func(e lease.Entry) bool {
+func (r *coolDownShortener) entriesReusableNow(entries []lessee.Entry, recent []lessee.Pool) []lessee.Entry {
+	return slices.DeleteFunc(entries, func(e lessee.Entry) bool {
 		if !r.mayEndCoolDownEarly(&e, recent) {
 			return true
 		}
@@ -46,8 +46,8 @@ func (r *coolDownShortener) entriesReusableNow(entries []lease.Entry, recent []l
 // mayEndCoolDownEarly reports whether a released address may be reused as soon as its sandboxes are gone,
 // without the full cool-down. The result is false while the address's pod is live, because the pod's next
 // sandbox gets the address again.
-func (r *coolDownShortener) mayEndCoolDownEarly(e *lease.Entry, recent []lease.Pool) bool {
-	scarce := func(p lease.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
+func (r *coolDownShortener) mayEndCoolDownEarly(e *lessee.Entry, recent []lessee.Pool) bool {
+	scarce := func(p lessee.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
 	return r.netns.path != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&
 		!r.pods.IsLive(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 }

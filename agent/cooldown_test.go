@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
@@ -29,8 +29,8 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	shown.add(&corev1.Pod{Namespace: "default", Name: "ends", UID: "u", DeletionTimestamp: &deleting})
 	scarce, rich := pool(t, 0, "10.0.0.0-10.0.0.9"), pool(t, 1, "10.0.0.0-10.0.0.9")
 	began := time.Unix(1000, 0)
-	entry := func(pod string, netns ...string) lease.Entry {
-		e := lease.Entry{Addr: addrs("10.0.0.1")[0], State: lease.Cooling, Since: began, Began: began, Namespace: "default", Pod: pod, Owner: lease.Owner{PodUID: "u"}}
+	entry := func(pod string, netns ...string) lessee.Entry {
+		e := lessee.Entry{Addr: addrs("10.0.0.1")[0], State: lessee.Cooling, Since: began, Began: began, Namespace: "default", Pod: pod, Owner: lessee.Owner{PodUID: "u"}}
 		e.Netns = map[string]string{}
 		for _, found := range netns {
 			e.Netns["sandbox of "+found] = found
@@ -42,8 +42,8 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	long := daemon.DefaultConfig()
 	long.CoolDown.Duration += time.Second
 	for claim, test := range map[string]struct {
-		entry  lease.Entry
-		recent lease.Pool
+		entry  lessee.Entry
+		recent lessee.Pool
 		config daemon.Config
 		want   bool
 	}{
@@ -58,7 +58,7 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 		"the administrator has it rest for longer": {entry("ends", past), scarce, long, false},
 	} {
 		r := newCoolDownShortener(&agentapi.Pods{Informer: shown.Informer}, d, &test.config)
-		if got := len(r.entriesReusableNow([]lease.Entry{test.entry}, []lease.Pool{test.recent})) > 0; got != test.want {
+		if got := len(r.entriesReusableNow([]lessee.Entry{test.entry}, []lessee.Pool{test.recent})) > 0; got != test.want {
 			t.Errorf("%s: the rest is over: %t, want %t", claim, got, test.want)
 		}
 	}
@@ -80,7 +80,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	p := detailed(t, only)
 	p.Name = "next-one"
 	s.pool(t, l.Agent, p.Name, v2beta1.IPPoolSpec{Subnet: "10.97.0.0/16", IPs: v2beta1.Ranges{only}})
-	got := make(chan []lease.Entry, 1)
+	got := make(chan []lessee.Entry, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
@@ -93,13 +93,13 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	}()
 	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")
 	free := func() bool {
-		return len(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lease.Pool{p})) > 0
+		return len(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lessee.Pool{p})) > 0
 	}
 	if free() {
 		t.Error("the address is free while there is the sandbox")
 	}
 	removeName(t, netns)
-	l.lessee.EndRest(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lease.Pool{p}))
+	l.lessee.EndRest(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lessee.Pool{p}))
 	if entries := <-got; len(entries) != 1 || entries[0].Addr != addr {
 		t.Errorf("the pod that waits got %v, want %s", entries, addr)
 	}

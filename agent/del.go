@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // sandboxRetryCoolDown is how long the addresses of a failed sandbox are kept for the pod's next sandbox. It
@@ -33,10 +33,10 @@ func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, e
 }
 
 // matchAttachment returns a function that reports whether an attachment has the address of an entry.
-func matchAttachment(at cni.Attachment) func(*lease.Entry) bool {
-	return func(e *lease.Entry) bool {
+func matchAttachment(at cni.Attachment) func(*lessee.Entry) bool {
+	return func(e *lessee.Entry) bool {
 		hasSandbox := e.Container == at.ContainerID || slices.Contains(e.Others, at.ContainerID)
-		return e.State == lease.Assigned && e.Owner.Interface == at.Interface && hasSandbox
+		return e.State == lessee.Assigned && e.Owner.Interface == at.Interface && hasSandbox
 	}
 }
 
@@ -57,7 +57,7 @@ func (a *Agent) handleCNIGC(_ context.Context, q *cni.GCRequest) (*struct{}, err
 	isValid := func(container, ifname string) bool {
 		return there[container] || valid[cni.ValidAttachment{ContainerID: container, Interface: ifname}]
 	}
-	defer a.assignments.ExplainReleases(assignment.ByGC, func(e *lease.Entry) bool {
+	defer a.assignments.ExplainReleases(assignment.ByGC, func(e *lessee.Entry) bool {
 		return e.Network == q.Network && !isValid(e.Container, e.Owner.Interface)
 	})()
 	a.releases.report(metrics.ReleasedByGC, a.lessee.ReleaseInvalid(q.Network, isValid))
@@ -73,7 +73,7 @@ type releaseReporter struct {
 
 // report counts released addresses, and triggers the work that follows: other pods may be waiting for the
 // addresses, and the endpoints of the former pods may have to be deleted.
-func (r releaseReporter) report(cause string, released []lease.Entry) {
+func (r releaseReporter) report(cause string, released []lessee.Entry) {
 	r.metrics.CountReleasedAddresses(cause, released)
 	if len(released) > 0 {
 		r.leaseLoop.triggerReconcile()

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -39,7 +40,7 @@ const (
 // for. The node's next pod can get it without waiting for a new lease.
 type addressDemand struct {
 	pools *poolCache
-	// isSurveyed is false while no address of a pool may be leased ([lease.Pool.Unsurveyed]).
+	// isSurveyed is false while no address of a pool may be leased ([lessee.Pool.Unsurveyed]).
 	isSurveyed func(*v2beta1.SpiderIPPool) bool
 	now        func() time.Time
 
@@ -68,12 +69,12 @@ func newAddressDemand(p *poolCache, isSurveyed func(*v2beta1.SpiderIPPool) bool,
 	}
 }
 
-// poolsByFamily converts the selected pools to [lease.Pool], one list per IP family, and records that this
+// poolsByFamily converts the selected pools to [lessee.Pool], one list per IP family, and records that this
 // node uses them.
-func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.AddressUse) ([][]lease.Pool, error) {
-	var families [][]lease.Pool
+func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.AddressUse) ([][]lessee.Pool, error) {
+	var families [][]lessee.Pool
 	for _, selected := range [][]*v2beta1.SpiderIPPool{s.IPv4, s.IPv6} {
-		var family []lease.Pool
+		var family []lessee.Pool
 		for _, pool := range selected {
 			p, err := d.toLeasePool(pool, s.Chosen...)
 			if err != nil {
@@ -94,17 +95,17 @@ func (d *addressDemand) poolsByFamily(s selection.SelectedPools, use cluster.Add
 }
 
 // toLeasePool leaves the addresses of routers out, except for the static addresses of the pod.
-func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool, static ...selection.StaticAddress) (lease.Pool, error) {
+func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool, static ...selection.StaticAddress) (lessee.Pool, error) {
 	ranges, err := d.pools.assignableAddresses(pool)
 	if err != nil {
-		return lease.Pool{}, err
+		return lessee.Pool{}, err
 	}
 	routers := d.pools.routersAmong(ranges.Contains)
 	for _, s := range static {
 		delete(routers, s.Addr)
 	}
 	ranges = routers.LeaveOut(ranges)
-	p := lease.Pool{Name: pool.Name, IPv6: pool.Spec.Family() == 6, Ranges: ranges, Unsurveyed: !d.isSurveyed(pool)}
+	p := lessee.Pool{Name: pool.Name, IPv6: pool.Spec.Family() == 6, Ranges: ranges, Unsurveyed: !d.isSurveyed(pool)}
 	if d.shouldHoldSpareAddresses(pool) {
 		p.Plenty = addressesToLeaseAtOnce(pool, ranges)
 	}
@@ -132,7 +133,7 @@ func (d *addressDemand) wasAnyPoolUsedWithin(period time.Duration) bool {
 
 // markJournalPoolsUsed marks the pools of the journal's entries as used, so that a restarted agent keeps the
 // spare addresses that this node has leased.
-func (d *addressDemand) markJournalPoolsUsed(entries []lease.Entry) {
+func (d *addressDemand) markJournalPoolsUsed(entries []lessee.Entry) {
 	for _, e := range entries {
 		if pool := agentapi.PoolOfEntry(&e); pool != "" {
 			d.markPoolUsed(pool)
@@ -142,11 +143,11 @@ func (d *addressDemand) markJournalPoolsUsed(entries []lease.Entry) {
 
 // recentlyUsedPools returns the pools that pods of this node have used lately, sorted by name. It forgets pools
 // that are deleted, disabled or idle.
-func (d *addressDemand) recentlyUsedPools() []lease.Pool {
+func (d *addressDemand) recentlyUsedPools() []lessee.Pool {
 	d.mu.Lock()
 	used := maps.Clone(d.lastUsed)
 	d.mu.Unlock()
-	var recent []lease.Pool
+	var recent []lessee.Pool
 	for name, at := range used {
 		pool, ok := d.pools.Get(name)
 		idle := ok && d.now().Sub(at) > poolIdleTimeout && !isPoolSplitPerNode(pool)
@@ -158,7 +159,7 @@ func (d *addressDemand) recentlyUsedPools() []lease.Pool {
 			recent = append(recent, p)
 		}
 	}
-	slices.SortFunc(recent, func(x, y lease.Pool) int { return strings.Compare(x.Name, y.Name) })
+	slices.SortFunc(recent, func(x, y lessee.Pool) int { return strings.Compare(x.Name, y.Name) })
 	return recent
 }
 
@@ -172,7 +173,7 @@ func (d *addressDemand) forgetPool(pool string) {
 
 // markPodWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod's
 // CNI ADD has begun, so it is no longer counted as an expected ADD.
-func (d *addressDemand) markPodWaiting(podUID string, families [][]lease.Pool) (done func()) {
+func (d *addressDemand) markPodWaiting(podUID string, families [][]lessee.Pool) (done func()) {
 	count := func(n int) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -202,7 +203,7 @@ func (d *addressDemand) countWaitingPods(pool string) int {
 // expectAddFromPod records that a pod is about to send a CNI ADD. In each IP family, the pod adds to the
 // demand of the first pool that is not fully leased. The informer may report a pod late, so a pod whose ADD
 // is already in progress is skipped.
-func (d *addressDemand) expectAddFromPod(podUID string, families [][]lease.Pool) {
+func (d *addressDemand) expectAddFromPod(podUID string, families [][]lessee.Pool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.addsByPod[podUID] > 0 {
@@ -210,7 +211,7 @@ func (d *addressDemand) expectAddFromPod(podUID string, families [][]lease.Pool)
 	}
 	e := expectedAddRequest{since: d.now()}
 	for _, family := range families {
-		if i := slices.IndexFunc(family, func(pool lease.Pool) bool { return !pool.LeasedOut }); i >= 0 {
+		if i := slices.IndexFunc(family, func(pool lessee.Pool) bool { return !pool.LeasedOut }); i >= 0 {
 			e.pools = append(e.pools, family[i].Name)
 		}
 	}
@@ -273,7 +274,7 @@ func (d *addressDemand) shouldHoldSpareAddresses(pool *v2beta1.SpiderIPPool) boo
 
 // wantedSpareAddressCount returns how many free addresses of a pool this node wants to hold. That is half the
 // number that the node leases at once, plus one for each pod that is about to send a CNI ADD.
-func (d *addressDemand) wantedSpareAddressCount(pool lease.Pool) int {
+func (d *addressDemand) wantedSpareAddressCount(pool lessee.Pool) int {
 	stored, ok := d.pools.Get(pool.Name)
 	if !ok || !d.shouldHoldSpareAddresses(stored) {
 		return 0

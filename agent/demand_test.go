@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // TestPoolIsSuppliedBeforeAPodWaits has an agent on a real API server whose
@@ -125,7 +125,7 @@ func TestReserveIsLeasedAsSoonAsItsPoolIsSurveyed(t *testing.T) {
 func TestPodIsExpectedUntilItAsksOrForAWhile(t *testing.T) {
 	now := time.Unix(1000, 0)
 	d := newAddressDemand(nil, surveyed, func() time.Time { return now })
-	families := [][]lease.Pool{{{Name: "full", LeasedOut: true}, {Name: "four"}}, {{Name: "six"}}}
+	families := [][]lessee.Pool{{{Name: "full", LeasedOut: true}, {Name: "four"}}, {{Name: "six"}}}
 	counts := func(when string, want int) {
 		t.Helper()
 		for pool, want := range map[string]int{"full": 0, "four": want, "six": want} {

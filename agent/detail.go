@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
-// detailEncoder is the type of [lease.Pool.Detail].
+// detailEncoder is the type of [lessee.Pool.Detail].
 type detailEncoder = func(netip.Addr) json.RawMessage
 
-// gatewayAndRoutesEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings
+// gatewayAndRoutesEncoder returns the function for [lessee.Pool.Detail]. That function encodes the settings
 // that are stored with an address of the pool: its prefix, gateway, routes and use.
 func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools, use cluster.AddressUse) (detailEncoder, error) {
 	spec := p.poolSpecForThisNode(pool)
@@ -129,11 +129,11 @@ func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
 // routesForInterface returns the pod's routes that no other interface of the pod has taken. A route belongs
 // to the first interface that reaches its gateway: if two interfaces had the route, the later would
 // replace the earlier.
-func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) ([]selection.Route, error) {
+func (a *Agent) routesForInterface(owner lessee.Owner, routes []selection.Route) ([]selection.Route, error) {
 	if len(routes) == 0 {
 		return nil, nil
 	}
-	others, err := agentapi.AssignedConfigs(a.lessee, func(e *lease.Entry) bool {
+	others, err := agentapi.AssignedConfigs(a.lessee, func(e *lessee.Entry) bool {
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
 	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
@@ -151,7 +151,7 @@ func hasTakenRoute(d cluster.AddressConfig, r selection.Route) bool {
 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
 // returns nil if owner is the pod's first interface or a DRANET NIC.
-func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (ifnames []string) {
+func (a *Agent) interfacesInSameSubnet(owner lessee.Owner, subnet netip.Prefix) (ifnames []string) {
 	if owner.Interface == cluster.FirstInterface || dra.IsInterface(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // diskCheckPeriod is how often the journal's disk is tried. The kubelet asks as often whether the agent is ready.
@@ -20,7 +21,7 @@ const diskCheckPeriod = 3 * time.Second
 type diskWatcher struct {
 	*daemon.Daemon
 	node      lease.Node
-	lessee    *lease.Lessee
+	lessee    *lessee.Lessee
 	leaseLoop *leaseLoop
 	// isReported is set between the two reports.
 	isReported bool

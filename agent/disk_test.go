@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestAgentWithAFullDiskIsNotReadyAndSaysSoOnce(t *testing.T) {
@@ -56,7 +56,7 @@ func TestAgentWithAFullDiskIsNotReadyAndSaysSoOnce(t *testing.T) {
 	if _, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: "lan"}); err != nil {
 		t.Errorf("GC: %v", err)
 	}
-	if _, err := attempt(t.Context(), a, s.podWith(t, "full", "during", asks), "c2", "eth0"); !errors.Is(err, lease.ErrUnwritable) {
+	if _, err := attempt(t.Context(), a, s.podWith(t, "full", "during", asks), "c2", "eth0"); !errors.Is(err, lessee.ErrUnwritable) {
 		t.Errorf("ADD: %v", err)
 	}
 	checks()

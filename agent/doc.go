@@ -1,5 +1,5 @@
 // Package agent is the agent that runs on each node. It answers the CNI plugins on a unix socket, and caches
-// everything that an answer depends on: the node's leases and their journal (package lease), the node's pods,
+// everything that an answer depends on: the node's leases and their journal (package lessee), the node's pods,
 // and the pools. On a node with free addresses, the ADD of a stateless pod costs one journal write and no
 // request to the API server. All other work happens in the background.
 //
@@ -10,7 +10,7 @@
 //
 //   - server.go serves the socket, and logs and counts each request; errors.go builds the error messages.
 //   - add.go handles ADD. acquire.go has its loop, candidates.go the order of the addresses that it tries, and match.go
-//     the kept ones. request.go builds the request to package lease, detail.go computes the gateway and routes of an
+//     the kept ones. request.go builds the request to package lessee, detail.go computes the gateway and routes of an
 //     address, forwarding.go says whether the pod stays a router, and notices.go records warnings for its author.
 //   - del.go handles DEL, CHECK and GC, conflict.go chooses the probe and handles its findings, and release.go
 //     handles the command "holdfast release".

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	rails "github.com/holdfast-ipam/holdfast/internal/feature/rails/onnode"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // numbered returns the agent of a new node with a number.
@@ -93,11 +93,11 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	l.post(t, "/ReleaseProfileConfig", apitest.PCIDevice(2).ReleaseRequest(&corev1.Pod{}, netip.PrefixFrom(b, 31)))
 	l.post(t, "/ReleaseProfileConfig", apitest.DRANETDevice{}.ReleaseRequest(pod, netip.PrefixFrom(a, 31)))
 	l.clock.pass(time.Hour)
-	if err := l.leaks.check(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
+	if err := l.leaks.check(t.Context()); err != nil || l.state(a) != lessee.Cooling || l.state(b) != lessee.Assigned {
 		t.Errorf("the released card is %s, and the other %s: %v", l.state(a), l.state(b), err)
 	}
 	l.status(t, pod, corev1.PodSucceeded)
-	eventually(t, func() bool { return l.leaks.check(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
+	eventually(t, func() bool { return l.leaks.check(t.Context()) == nil && l.state(b) == lessee.Cooling }, "the card of a finished pod is released")
 }
 
 func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {
@@ -133,7 +133,7 @@ func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
 		c := apitest.Must[agentapi.Candidates](t)(featureOf[*pernode.Feature](l.features).Candidates(t.Context(), &agentapi.Addition{}))
 		c.MakeRoom(t.Context(), []string{"narrow"})
 	}
-	if makeRoom(); l.state(addr) != lease.Retained {
+	if makeRoom(); l.state(addr) != lessee.Retained {
 		t.Fatalf("the address of a pod that restarts here is %s", l.state(addr))
 	}
 	l.leaves(t, pod)
@@ -183,10 +183,10 @@ func TestEveryKindOfNICGetsAndReleasesItsAddress(t *testing.T) {
 			if got := l.lessee.OfPod(string(pod.UID))[0].Sandboxes(); !slices.Equal(got, want) {
 				t.Errorf("the journal has the sandboxes %q, want %q", got, want)
 			}
-			if l.post(t, "/ReleaseProfileConfig", other.ReleaseRequest(pod)); l.state(addr) != lease.Assigned {
+			if l.post(t, "/ReleaseProfileConfig", other.ReleaseRequest(pod)); l.state(addr) != lessee.Assigned {
 				t.Errorf("after the release of another device the address is %s", l.state(addr))
 			}
-			if l.post(t, "/ReleaseProfileConfig", test.atRelease.ReleaseRequest(pod, netip.PrefixFrom(addr, 24))); l.state(addr) != lease.Cooling {
+			if l.post(t, "/ReleaseProfileConfig", test.atRelease.ReleaseRequest(pod, netip.PrefixFrom(addr, 24))); l.state(addr) != lessee.Cooling {
 				t.Errorf("after its release the address is %s", l.state(addr))
 			}
 		})

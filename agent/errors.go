@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // explainAssignmentFailure turns the error of an assignment into one that tells the user what to do.
@@ -27,10 +28,10 @@ func (a *Agent) explainAssignmentFailure(ctx context.Context, x *addition, err e
 	return a.explainTakenAddress(ctx, x, a.explainPoolExhaustion(x, err))
 }
 
-// explainPoolExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
+// explainPoolExhaustion extends an [lessee.ExhaustedError] for the user: which addresses will not become free by
 // themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
 func (a *Agent) explainPoolExhaustion(x *addition, err error) error {
-	exhausted, ok := errors.AsType[*lease.ExhaustedError](err)
+	exhausted, ok := errors.AsType[*lessee.ExhaustedError](err)
 	if !ok {
 		return err
 	}
@@ -70,13 +71,13 @@ const addressHolderLookupTimeout = 2 * time.Second
 // IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
 // pool's status. Other errors are returned unchanged.
 func (a *Agent) explainTakenAddress(ctx context.Context, x *addition, err error) error {
-	taken, ok := errors.AsType[*lease.TakenError](err)
+	taken, ok := errors.AsType[*lessee.TakenError](err)
 	if !ok {
 		return err
 	}
 	pod, ifname := x.Pod, x.Request.Owner.Interface
 	isStatic := slices.ContainsFunc(x.Selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
-	if own := taken.Entry.Owner; isStatic && own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lease.Assigned {
+	if own := taken.Entry.Owner; isStatic && own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lessee.Assigned {
 		return fmt.Errorf("%w; %w", err, new(forecast.SameAddressTwice(pod.Object.Name, own.Interface, ifname, taken.Addr)))
 	}
 	text := "; choose another address, or wait until it is free"

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // keepsForwarding reports whether a sandbox's forwarding may have been turned on for it, so that the plugin has to leave
@@ -24,7 +24,7 @@ func (a *Agent) keepsForwarding(q *cni.AddRequest, pod *selection.Pod, isMachine
 	if q.Interface == cluster.FirstInterface {
 		return false
 	}
-	return isMachine || slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), func(e lease.Entry) bool {
+	return isMachine || slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), func(e lessee.Entry) bool {
 		return e.Answered() && e.Container == q.ContainerID && e.Owner.Interface != q.Interface && !dra.IsInterface(e.Owner.Interface)
 	})
 }

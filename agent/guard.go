@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The probe of an ADD misses a host that is slow, or that comes later. So the container node-network goes on probing
@@ -55,7 +55,7 @@ func (r *runningConflicts) all() []nodenet.Conflict {
 	return slices.Collect(maps.Keys(r.reportedAt))
 }
 
-func attachmentOfEntry(e *lease.Entry) nodenet.Attachment {
+func attachmentOfEntry(e *lessee.Entry) nodenet.Attachment {
 	return nodenet.Attachment{Netns: nodenet.NetnsName(e.Netns[e.Container]), Interface: e.Owner.Interface, Addr: e.Addr}
 }
 
@@ -63,7 +63,7 @@ func attachmentOfEntry(e *lease.Entry) nodenet.Attachment {
 // no neighbours, and the pods of virtual machines, which must not send in their guest's place.
 func (a *Agent) guardedAddresses() []nodenet.Guarded {
 	guarded := []nodenet.Guarded{} // A nil list would make the container keep its previous one.
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.Answered() && !e.Moved }) {
+	for _, e := range a.lessee.Where(func(e *lessee.Entry) bool { return e.Answered() && !e.Moved }) {
 		pod, ok := a.pods.CachedWithUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 		at := attachmentOfEntry(&e)
 		if !ok || at.Netns == "" || e.Network == a.config.RoutedNetwork || a.decodePod(pod).Machine != "" {
@@ -84,7 +84,7 @@ func (a *Agent) reportRunningConflicts(all []nodenet.Conflict) {
 	a.metrics.AddressesInConflict.Set(float64(len(all)))
 	a.metrics.CountAddressConflicts(metrics.ConflictWhileRunning, len(fresh))
 	for _, c := range slices.Concat(fresh, lasting) {
-		for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.Answered() && attachmentOfEntry(e) == c.Attachment }) {
+		for _, e := range a.lessee.Where(func(e *lessee.Entry) bool { return e.Answered() && attachmentOfEntry(e) == c.Attachment }) {
 			pod := cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID}
 			a.recentConflicts.note(pod.UID, []netip.Addr{c.Addr}, a.Now())
 			a.Log.Warn("another host has the address of a running pod", "address", c.Addr, "usedBy", c.MAC, "pod", pod.Namespace+"/"+pod.Name)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 	nodeReplacedCheckTimeout = time.Second
 )
 
-// heartbeat decides for how long the lessee may assign new addresses. Nothing else calls [lease.Lessee.Trust].
+// heartbeat decides for how long the lessee may assign new addresses. Nothing else calls [lessee.Lessee.Trust].
 //
 //   - Trust is extended only after a quorum read of the Node, and counts from the start of that read.
 //   - A lessee that is not trusted is trusted again only after its leases have been reloaded.
@@ -40,7 +41,7 @@ type heartbeat struct {
 	config  *daemon.Config
 	node    lease.Node
 	ownNode *agentapi.OwnNode
-	lessee  *lease.Lessee
+	lessee  *lessee.Lessee
 	blocks  *leaseWatcher
 	// leasesLoaded is set once this node's leases have been read from the API server.
 	leasesLoaded atomic.Bool

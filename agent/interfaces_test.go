@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // journaled returns the pod's entries, as in "net1 10.66.0.1 assigned".
@@ -79,7 +79,7 @@ func TestInterfacesWaitForTheOneWhosePoolIsExhausted(t *testing.T) {
 	sendDELs(t, a, second, "second-last", "net1", "eth0", "eth0")
 	sendDELs(t, a, first, "first", "net1", "eth0")
 	for _, e := range a.lessee.Entries() {
-		if e.State != lease.Cooling {
+		if e.State != lessee.Cooling {
 			t.Errorf("after all DELs %s is %s", e.Addr, e.State)
 		}
 	}

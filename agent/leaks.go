@@ -28,6 +28,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // An address is released by a DEL or by CNI GC, because only the runtime knows whether a sandbox exists. The
@@ -78,7 +79,7 @@ type leakCollector struct {
 	*daemon.Daemon
 	config          *daemon.Config
 	node            lease.Node
-	lessee          *lease.Lessee
+	lessee          *lessee.Lessee
 	assignments     *history.Recorder
 	releases        releaseReporter
 	leftover        prometheus.Gauge
@@ -177,9 +178,9 @@ func (l *leakCollector) check(ctx context.Context) error {
 	}
 	l.assignments.EndAssignmentsOfEndedPods()
 	var uids []string
-	ofPod := map[string][]lease.Entry{}
+	ofPod := map[string][]lessee.Entry{}
 	for _, e := range l.lessee.Entries() {
-		if uid := e.Owner.PodUID; e.State == lease.Assigned || e.State == lease.Placing {
+		if uid := e.Owner.PodUID; e.State == lessee.Assigned || e.State == lessee.Placing {
 			if len(ofPod[uid]) == 0 {
 				uids = append(uids, uid)
 			}
@@ -194,7 +195,7 @@ func (l *leakCollector) check(ctx context.Context) error {
 			seen := l.netns.groupSandboxesByExistence(ofPod[uid])
 			looking = looking || len(seen.present)+len(seen.gone) > 0
 			errs = append(errs, l.releasePodAddressesIfLeaked(ctx, pod, ofPod[uid], seen))
-		} else if slices.ContainsFunc(ofPod[uid], func(e lease.Entry) bool { return len(e.Others) > 0 }) {
+		} else if slices.ContainsFunc(ofPod[uid], func(e lessee.Entry) bool { return len(e.Others) > 0 }) {
 			l.forgetReplacedSandboxes(uid, ofPod[uid])
 		}
 	}
@@ -208,7 +209,7 @@ func (l *leakCollector) check(ctx context.Context) error {
 
 // forgetReplacedSandboxes makes up for the DELs of a running pod's earlier sandboxes, which a boot often loses. The
 // DEL of its present sandbox then releases the addresses.
-func (l *leakCollector) forgetReplacedSandboxes(uid string, entries []lease.Entry) {
+func (l *leakCollector) forgetReplacedSandboxes(uid string, entries []lessee.Entry) {
 	if seen := l.netns.groupSandboxesByExistence(entries); len(seen.present) > 0 && len(seen.gone) > 0 {
 		defer l.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
 		l.reportReleased(l.lessee.ReleaseGone(uid, seen.gone))
@@ -218,8 +219,8 @@ func (l *leakCollector) forgetReplacedSandboxes(uid string, entries []lease.Entr
 // releaseGoneSandboxes makes up for the DELs of all stateless pods' sandboxes that are gone. The replay of the journal
 // needs that: a disk that failed may still show an address that the node has yielded since.
 func (l *leakCollector) releaseGoneSandboxes() {
-	for _, e := range l.lessee.Where(func(e *lease.Entry) bool { return e.InUse() && !e.Sticky }) {
-		if seen := l.netns.groupSandboxesByExistence([]lease.Entry{e}); seen.allGone() {
+	for _, e := range l.lessee.Where(func(e *lessee.Entry) bool { return e.InUse() && !e.Sticky }) {
+		if seen := l.netns.groupSandboxesByExistence([]lessee.Entry{e}); seen.allGone() {
 			done := l.explainReleasesOfPod(assignment.ByLeakCheck, e.Owner.PodUID)
 			l.reportReleased(l.lessee.ReleaseGone(e.Owner.PodUID, seen.gone))
 			done()
@@ -230,7 +231,7 @@ func (l *leakCollector) releaseGoneSandboxes() {
 // releasePodAddressesIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not
 // in the informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are
 // released at once. If the agent cannot see the namespaces, the addresses are released after a timeout.
-func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
+func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lessee.Entry, sandboxes podSandboxes) error {
 	uid := entries[0].Owner.PodUID
 	defer l.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
 	if len(sandboxes.present) == 0 {
@@ -239,7 +240,7 @@ func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *co
 	if sandboxes.allGone() {
 		return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
 	}
-	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return l.Now().Sub(e.Since) > minLeakedAddressAge })
+	old := slices.IndexFunc(entries, func(e lessee.Entry) bool { return l.Now().Sub(e.Since) > minLeakedAddressAge })
 	switch {
 	case old < 0:
 	case pod == nil:
@@ -254,7 +255,7 @@ func (l *leakCollector) releasePodAddressesIfLeaked(ctx context.Context, pod *co
 
 // releaseAddressesOfGoneSandboxes releases the addresses of a pod whose sandboxes are gone, if the pod does not
 // exist or has finished.
-func (l *leakCollector) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
+func (l *leakCollector) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string, e lessee.Entry, sandboxes []string) error {
 	pod, err := l.pods.FetchPodOfEntry(ctx, e)
 	if err != nil {
 		return err
@@ -267,10 +268,10 @@ func (l *leakCollector) releaseAddressesOfGoneSandboxes(ctx context.Context, uid
 
 // releaseAddressesThatNoSandboxHas releases the addresses that a finished pod has by a rebuilt journal, unless the container
 // node-network finds one of them in a sandbox. Their DEL may have come before the journal was lost.
-func (l *leakCollector) releaseAddressesThatNoSandboxHas(ctx context.Context, uid string, entries []lease.Entry) error {
+func (l *leakCollector) releaseAddressesThatNoSandboxHas(ctx context.Context, uid string, entries []lessee.Entry) error {
 	var addrs []netip.Addr
 	for _, e := range entries {
-		if slices.Contains(e.Sandboxes(), lease.UnknownSandbox) {
+		if slices.Contains(e.Sandboxes(), lessee.UnknownSandbox) {
 			addrs = append(addrs, e.Addr)
 		}
 	}
@@ -280,12 +281,12 @@ func (l *leakCollector) releaseAddressesThatNoSandboxHas(ctx context.Context, ui
 	if found, err := l.findInSandboxes(ctx, addrs); err != nil || len(found) > 0 {
 		return err
 	}
-	return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], []string{lease.UnknownSandbox})
+	return l.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], []string{lessee.UnknownSandbox})
 }
 
 // releaseAddressesOfDeletedPod releases the addresses of a pod that is not in the informer's cache. It first
 // makes sure that the pod does not exist, and that its containers have had time to stop.
-func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
+func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lessee.Entry, left []string) error {
 	r, due := l.getOrStartReleaseTimer(uid, defaultGracePeriod+podTearDownTimeMargin)
 	if !due {
 		return nil
@@ -312,7 +313,7 @@ func (l *leakCollector) releaseAddressesOfDeletedPod(ctx context.Context, uid st
 
 // releaseAddressesOfFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is
 // called only if the administrator has enabled such releases.
-func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
+func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lessee.Entry, wait time.Duration, left []string) error {
 	if _, due := l.getOrStartReleaseTimer(uid, wait); !due {
 		return nil
 	}
@@ -326,7 +327,7 @@ func (l *leakCollector) releaseAddressesOfFinishedPod(ctx context.Context, uid s
 
 // releasePodUnlessSandboxesAreLeft releases the addresses of an entry's pod. But if left lists sandboxes that the runtime
 // should have stopped, it reports them instead, and again after [leftoverSandboxWarningPeriod].
-func (l *leakCollector) releasePodUnlessSandboxesAreLeft(e lease.Entry, left []string) {
+func (l *leakCollector) releasePodUnlessSandboxesAreLeft(e lessee.Entry, left []string) {
 	if len(left) == 0 {
 		l.reportReleased(l.lessee.ReleasePod(e.Owner.PodUID))
 		return
@@ -360,7 +361,7 @@ func (l *leakCollector) isKubeletResponsive(ctx context.Context) (bool, error) {
 }
 
 // reportReleased reports addresses that were released without a CNI DEL.
-func (l *leakCollector) reportReleased(released []lease.Entry) {
+func (l *leakCollector) reportReleased(released []lessee.Entry) {
 	l.releases.report(metrics.ReleasedWithoutDel, released)
 }
 
@@ -369,7 +370,7 @@ func (l *leakCollector) reportReleased(released []lease.Entry) {
 // release is safe, because the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil
 // if the pod is gone. After a forced deletion, the NICs' addresses are released as late as the pod's other
 // addresses.
-func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) {
+func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lessee.Entry) {
 	uid := entries[0].Owner.PodUID
 	l.mu.Lock()
 	finished := l.timers[uid].containersEnded
@@ -393,5 +394,5 @@ func (l *leakCollector) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entrie
 
 // explainReleasesOfPod sets the reason that is logged for the addresses of a pod, until done is called.
 func (l *leakCollector) explainReleasesOfPod(reason assignment.Reason, uid string) (done func()) {
-	return l.assignments.ExplainReleases(reason, func(e *lease.Entry) bool { return e.Owner.PodUID == uid })
+	return l.assignments.ExplainReleases(reason, func(e *lessee.Entry) bool { return e.Owner.PodUID == uid })
 }

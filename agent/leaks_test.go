@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // giveSeen has the agent assign an address to a pod whose sandbox it sees, and returns the name
@@ -37,17 +37,17 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 	l.leaks.netns = l.netns
 	for name, test := range map[string]struct {
 		end  func(pod *corev1.Pod)
-		want lease.State
+		want lessee.State
 	}{
-		"seen-forced":   {func(pod *corev1.Pod) { l.vanish(t, pod.Name) }, lease.Cooling},
-		"seen-finished": {func(pod *corev1.Pod) { l.status(t, pod, corev1.PodSucceeded) }, lease.Cooling},
-		"seen-0":        {func(pod *corev1.Pod) { l.vanish(t, pod.Name) }, lease.Retained},
+		"seen-forced":   {func(pod *corev1.Pod) { l.vanish(t, pod.Name) }, lessee.Cooling},
+		"seen-finished": {func(pod *corev1.Pod) { l.status(t, pod, corev1.PodSucceeded) }, lessee.Cooling},
+		"seen-0":        {func(pod *corev1.Pod) { l.vanish(t, pod.Name) }, lessee.Retained},
 	} {
-		pod := l.bear(t, name, test.want == lease.Retained)
+		pod := l.bear(t, name, test.want == lessee.Retained)
 		addr, netns := l.giveSeen(t, pod, "10.94.0.1-10.94.0.9")
 		test.end(pod)
 		for range 3 {
-			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lessee.Assigned {
 				t.Errorf("%s: %s while there is the sandbox, %v", name, l.state(addr), err)
 			}
 			l.clock.pass(time.Hour)
@@ -68,11 +68,11 @@ func TestPodKeepsItsAddressWhileItLives(t *testing.T) {
 	pod := l.bear(t, "lives", false)
 	addr, netns := l.giveSeen(t, pod, "10.95.0.1-10.95.0.9")
 	removeName(t, netns) // its next sandbox is about to come
-	if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lessee.Assigned {
 		t.Errorf("the address of a pod that lives is %s, %v", l.state(addr), err)
 	}
 	// The watch may lag behind the API server, which knows the pod.
-	if err := l.leaks.releaseAddressesOfGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.leaks.releaseAddressesOfGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lessee.Assigned {
 		t.Errorf("the address of a pod that the watch does not show is %s, %v", l.state(addr), err)
 	}
 }

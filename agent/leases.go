@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -41,7 +41,7 @@ const (
 // leaseLoop adapts the leases of this node to its demand in the background. Each round frees addresses that
 // have cooled down, claims spare addresses of the pools in use, and yields surplus leases.
 type leaseLoop struct {
-	lessee            *lease.Lessee
+	lessee            *lessee.Lessee
 	demand            *addressDemand
 	coolDownShortener coolDownShortener
 	now               func() time.Time
@@ -54,9 +54,9 @@ type leaseLoop struct {
 
 func (l *leaseLoop) triggerReconcile() { clock.Wake(l.wake) }
 
-func (l *leaseLoop) triggerIfLowOnAddresses(families [][]lease.Pool) {
+func (l *leaseLoop) triggerIfLowOnAddresses(families [][]lessee.Pool) {
 	free := l.lessee.Free()
-	low := func(p lease.Pool) bool { return l.countMissingSpareAddresses(p, free) > 0 }
+	low := func(p lessee.Pool) bool { return l.countMissingSpareAddresses(p, free) > 0 }
 	if slices.ContainsFunc(slices.Concat(families...), low) {
 		l.triggerReconcile()
 	}
@@ -91,7 +91,7 @@ func (l *leaseLoop) run(ctx context.Context) error {
 // reconcile runs one round of the lease loop. An error in one step does not prevent the other steps.
 func (l *leaseLoop) reconcile(ctx context.Context) error {
 	recent := l.demand.recentlyUsedPools()
-	l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lease.Entry).AwaitsSandbox), recent))
+	l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lessee.Entry).AwaitsSandbox), recent))
 	err := l.lessee.Tidy(ctx)
 	if l.lessee.DiskError() != nil {
 		recent = nil // The node can assign nothing, so it leaves all free addresses to other nodes.
@@ -110,13 +110,13 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 
 // leaseSpareAddresses leases addresses of a pool until the node has enough spare addresses, or an attempt
 // finds none.
-func (l *leaseLoop) leaseSpareAddresses(ctx context.Context, p lease.Pool) error {
+func (l *leaseLoop) leaseSpareAddresses(ctx context.Context, p lessee.Pool) error {
 	missing := l.countMissingSpareAddresses(p, l.lessee.Free())
 	for missing > 0 {
 		claim := p
 		claim.Plenty = max(p.Plenty, missing)
 		err := l.lessee.ClaimAhead(ctx, claim, maxBlocksReadPerClaim)
-		if errors.Is(err, lease.ErrSearching) {
+		if errors.Is(err, lessee.ErrSearching) {
 			return nil
 		}
 		if err != nil {
@@ -131,7 +131,7 @@ func (l *leaseLoop) leaseSpareAddresses(ctx context.Context, p lease.Pool) error
 }
 
 // countMissingSpareAddresses returns how many more free addresses of a pool the node wants to hold.
-func (l *leaseLoop) countMissingSpareAddresses(p lease.Pool, free []netip.Addr) int {
+func (l *leaseLoop) countMissingSpareAddresses(p lessee.Pool, free []netip.Addr) int {
 	missing := l.demand.wantedSpareAddressCount(p)
 	// In a per-node pool, this node's subnet may have fewer addresses than the node wants to hold.
 	if stored, ok := l.demand.pools.Get(p.Name); ok && isPoolSplitPerNode(stored) {
@@ -176,7 +176,7 @@ func (l *leaseLoop) isKeptForNextPod(addr netip.Addr, inScarcePool bool) bool {
 //   - if it was just freed ([leaseLoop.isKeptForNextPod]).
 //
 // recent lists the pools in use. An address counts for only one of them.
-func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool string) int,
+func surplusAddresses(free []netip.Addr, recent []lessee.Pool, waiting func(pool string) int,
 	justFreed func(addr netip.Addr, inScarcePool bool) bool) []netip.Addr {
 	// For each pool, kept counts the addresses kept so far, and waits counts the waiting pods.
 	kept, waits := make([]int, len(recent)), make([]int, len(recent))
@@ -214,14 +214,14 @@ func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool 
 // cool-down, completing the yield of a lease, or yielding the lease of a freed address.
 func (l *leaseLoop) pauseBeforeNextReconcile() time.Duration {
 	now, recent := l.now(), l.demand.recentlyUsedPools()
-	passing := l.lessee.Where(func(e *lease.Entry) bool {
-		return e.State == lease.Cooling || e.State == lease.Yielding || e.State == lease.Placing
+	passing := l.lessee.Where(func(e *lessee.Entry) bool {
+		return e.State == lessee.Cooling || e.State == lessee.Yielding || e.State == lessee.Placing
 	})
 	hasWork, due := len(passing) > 0, leaseLoopBusyPeriod
 	for _, e := range passing {
 		if l.coolDownShortener.mayEndCoolDownEarly(&e, recent) {
 			due = 0
-		} else if e.State == lease.Cooling {
+		} else if e.State == lessee.Cooling {
 			due = min(due, l.lessee.FreeAt(&e).Sub(now))
 		}
 	}
@@ -234,7 +234,7 @@ func (l *leaseLoop) pauseBeforeNextReconcile() time.Duration {
 	switch {
 	case !hasWork:
 		return leaseLoopIdlePeriod
-	case slices.ContainsFunc(recent, func(p lease.Pool) bool { return p.Plenty == 0 }):
+	case slices.ContainsFunc(recent, func(p lessee.Pool) bool { return p.Plenty == 0 }):
 		return max(due, minLeaseLoopPause)
 	}
 	return leaseLoopBusyPeriod

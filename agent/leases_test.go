@@ -12,10 +12,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
-func pool(t *testing.T, plenty int, ranges string) lease.Pool {
+func pool(t *testing.T, plenty int, ranges string) lessee.Pool {
 	t.Helper()
 	r, err := netipx.ParseIPRange(ranges)
 	if err != nil {
@@ -27,12 +27,12 @@ func pool(t *testing.T, plenty int, ranges string) lease.Pool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return lease.Pool{Name: ranges, Ranges: set, Plenty: plenty}
+	return lessee.Pool{Name: ranges, Ranges: set, Plenty: plenty}
 }
 
 // detailed is a pool of which nothing is taken ahead, with what an endpoint says
 // of its addresses.
-func detailed(t *testing.T, ranges string) lease.Pool {
+func detailed(t *testing.T, ranges string) lessee.Pool {
 	t.Helper()
 	p := pool(t, 0, ranges)
 	p.Detail = func(addr netip.Addr) json.RawMessage {
@@ -63,22 +63,22 @@ func TestSurplusIsWhatThisNodeDoesNotNeed(t *testing.T) {
 	other.Name = "other"
 	for _, c := range []struct {
 		name    string
-		recent  []lease.Pool
+		recent  []lessee.Pool
 		waiting map[string]int
 		freed   []netip.Addr
 		want    []netip.Addr
 	}{
-		{"a rich pool keeps two claims", []lease.Pool{rich}, nil, nil, addrs("10.0.0.3", "10.9.0.1")},
-		{"a scarce pool keeps nothing", []lease.Pool{scarce}, nil, nil, free},
+		{"a rich pool keeps two claims", []lessee.Pool{rich}, nil, nil, addrs("10.0.0.3", "10.9.0.1")},
+		{"a scarce pool keeps nothing", []lessee.Pool{scarce}, nil, nil, free},
 		{"no pool in use keeps nothing", nil, nil, nil, free},
 		{"what came free just now stays", nil, nil, addrs("10.0.0.2"), addrs("10.0.0.1", "10.0.0.3", "10.9.0.1")},
-		{"not of a scarce pool, though", []lease.Pool{used}, nil, addrs("10.0.0.1", "10.0.0.2"), addrs("10.0.0.2", "10.0.0.3", "10.9.0.1")},
-		{"a scarce pool keeps what pods wait for", []lease.Pool{scarce}, map[string]int{scarce.Name: 2}, nil, addrs("10.0.0.3", "10.9.0.1")},
-		{"a rich pool keeps what pods wait for, beyond its two claims", []lease.Pool{rich}, map[string]int{rich.Name: 3}, nil, addrs("10.9.0.1")},
-		{"a rich pool keeps two claims beside what a pod waits for", []lease.Pool{rich}, map[string]int{rich.Name: 1}, nil, addrs("10.9.0.1")},
-		{"what pods wait for is kept where a scarce pool overlaps theirs", []lease.Pool{rich, other}, map[string]int{rich.Name: 1}, nil, addrs("10.0.0.2", "10.0.0.3", "10.9.0.1")},
-		{"a scarce pool keeps nothing, where a rich one overlaps it", []lease.Pool{rich, scarce}, nil, nil, free},
-		{"an address counts for one pool only", []lease.Pool{rich, rich}, nil, nil, addrs("10.9.0.1")},
+		{"not of a scarce pool, though", []lessee.Pool{used}, nil, addrs("10.0.0.1", "10.0.0.2"), addrs("10.0.0.2", "10.0.0.3", "10.9.0.1")},
+		{"a scarce pool keeps what pods wait for", []lessee.Pool{scarce}, map[string]int{scarce.Name: 2}, nil, addrs("10.0.0.3", "10.9.0.1")},
+		{"a rich pool keeps what pods wait for, beyond its two claims", []lessee.Pool{rich}, map[string]int{rich.Name: 3}, nil, addrs("10.9.0.1")},
+		{"a rich pool keeps two claims beside what a pod waits for", []lessee.Pool{rich}, map[string]int{rich.Name: 1}, nil, addrs("10.9.0.1")},
+		{"what pods wait for is kept where a scarce pool overlaps theirs", []lessee.Pool{rich, other}, map[string]int{rich.Name: 1}, nil, addrs("10.0.0.2", "10.0.0.3", "10.9.0.1")},
+		{"a scarce pool keeps nothing, where a rich one overlaps it", []lessee.Pool{rich, scarce}, nil, nil, free},
+		{"an address counts for one pool only", []lessee.Pool{rich, rich}, nil, nil, addrs("10.9.0.1")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			waiting := func(pool string) int { return c.waiting[pool] }
@@ -97,7 +97,7 @@ func TestFreedAddressOfAScarcePoolStaysBrieflyAndOnlyWhilePodsStart(t *testing.T
 	yields := func(when string, want bool) {
 		t.Helper()
 		l.recordWhenAddressesBecameFree(free)
-		if got := len(surplusAddresses(free, []lease.Pool{scarce}, l.demand.countWaitingPods, l.isKeptForNextPod)) > 0; got != want {
+		if got := len(surplusAddresses(free, []lessee.Pool{scarce}, l.demand.countWaitingPods, l.isKeptForNextPod)) > 0; got != want {
 			t.Errorf("%s: the node yields the address: %t, want %t", when, got, want)
 		}
 	}
@@ -127,7 +127,7 @@ func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 	}
 	lacking("no pod is expected", map[int]int{0: 0, 1: 0, 3: 0, 4: 1, 16: 7})
 	for _, uid := range []string{"a", "b", "c"} {
-		l.demand.expectAddFromPod(uid, [][]lease.Pool{{pool(t, 1, name)}})
+		l.demand.expectAddFromPod(uid, [][]lessee.Pool{{pool(t, 1, name)}})
 	}
 	lacking("three pods are", map[int]int{0: 2, 1: 2, 16: 10})
 	l.demand.markPoolsExhausted([]string{name})
@@ -138,10 +138,10 @@ func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 // pods would wait for a claim.
 func TestPoolsThatPodsHaveAddressesOfAreInUseAfterARestart(t *testing.T) {
 	d := newAddressDemand(&poolCache{}, surveyed, func() time.Time { return time.Unix(1000, 0) })
-	d.markJournalPoolsUsed([]lease.Entry{
-		{State: lease.Assigned, Detail: json.RawMessage(`{"pool":"rich","prefix":"10.6.168.101/16"}`)},
-		{State: lease.Retained, Detail: json.RawMessage(`{"pool":"of-an-identity","prefix":"10.7.0.1/16"}`)},
-		{State: lease.Cooling},
+	d.markJournalPoolsUsed([]lessee.Entry{
+		{State: lessee.Assigned, Detail: json.RawMessage(`{"pool":"rich","prefix":"10.6.168.101/16"}`)},
+		{State: lessee.Retained, Detail: json.RawMessage(`{"pool":"of-an-identity","prefix":"10.7.0.1/16"}`)},
+		{State: lessee.Cooling},
 	})
 	want := map[string]time.Time{"rich": time.Unix(1000, 0), "of-an-identity": time.Unix(1000, 0)}
 	if diff := cmp.Diff(want, d.lastUsed); diff != "" {

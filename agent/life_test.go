@@ -33,6 +33,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // life is an agent on a node of its own, with the watches that tell it of pods
@@ -134,12 +135,12 @@ func (l *life) sandbox(pod *corev1.Pod) cni.Attachment {
 
 // give has the agent assign an address of the range to the pod, and waits for
 // the endpoint.
-func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string, changes ...func(*lease.Request)) netip.Addr {
+func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string, changes ...func(*lessee.Request)) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
 	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
-	r.Families = [][]lease.Pool{{p}}
+	r.Families = [][]lessee.Pool{{p}}
 	for _, change := range changes {
 		change(&r)
 	}
@@ -204,7 +205,7 @@ func (s *realServer) deleteEndpoint(t *testing.T, a *Agent, name string) {
 }
 
 // state returns what the journal says of an address.
-func (l *life) state(addr netip.Addr) lease.State {
+func (l *life) state(addr netip.Addr) lessee.State {
 	for _, e := range l.lessee.Entries() {
 		if e.Addr == addr {
 			return e.State
@@ -502,7 +503,7 @@ func TestEndpointWithoutItsPinIsNotWrittenAnew(t *testing.T) {
 	if _, err := l.collector().CleanUpEndpoint(t.Context(), "default", "unpinned-1"); err != nil {
 		t.Fatal(err)
 	}
-	if l.state(addr) != lease.Retained {
+	if l.state(addr) != lessee.Retained {
 		t.Fatalf("the journal says %q: nothing tempts the agent", l.state(addr))
 	}
 	l.writeEndpoint(t, "unpinned-1")
@@ -524,7 +525,7 @@ func TestEndpointOfAFinishedPodGoesWithItsAddress(t *testing.T) {
 				step(pod)
 			}
 			l.hasNoEndpoint(t, pod.Name)
-			if got := l.state(addr); got != lease.Cooling {
+			if got := l.state(addr); got != lessee.Cooling {
 				t.Errorf("%s, %s: the journal says %q, want the address back", name, phase, got)
 			}
 			if _, err := l.s.kube.CoreV1().Pods("default").Get(t.Context(), pod.Name, metav1.GetOptions{}); err != nil {
@@ -603,21 +604,21 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, want := range map[string]lease.State{"forced-plain": lease.Cooling, "forced-0": lease.Retained} {
-		pod := l.bear(t, name, want == lease.Retained)
+	for name, want := range map[string]lessee.State{"forced-plain": lessee.Cooling, "forced-0": lessee.Retained} {
+		pod := l.bear(t, name, want == lessee.Retained)
 		addr := l.give(t, pod, "10.27.0.1-10.27.0.9")
 		l.clock.pass(time.Hour)
 		l.vanish(t, name)
 		ready(corev1.ConditionUnknown)
 		for range 3 {
 			l.clock.pass(time.Hour)
-			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lessee.Assigned {
 				t.Errorf("%s: %s on a node whose kubelet does not answer, %v", name, l.state(addr), err)
 			}
 		}
 		ready(corev1.ConditionTrue)
 		began := l.clock.now()
-		for l.state(addr) == lease.Assigned {
+		for l.state(addr) == lessee.Assigned {
 			l.clock.pass(time.Second)
 			if err := l.leaks.check(t.Context()); err != nil {
 				t.Fatal(err)
@@ -630,7 +631,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		if got := l.state(addr); got != want || took < 40*time.Second {
 			t.Errorf("%s: %s after %s, want %s, and not before the containers had the time to end", name, got, took, want)
 		}
-		if want == lease.Retained {
+		if want == lessee.Retained {
 			l.keepsPin(t, addr)
 		}
 	}
@@ -649,14 +650,14 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := l.state(addr); got != lease.Assigned {
+	if got := l.state(addr); got != lessee.Assigned {
 		t.Errorf("%s is %s although a sandbox may have it", addr, got)
 	}
 	l.hasEndpoint(t, pod, addr)
 	l.vanish(t, "no-del") // as its owner's clean-up does
 	// The watch tells of the end soon after it has stopped to show the pod.
 	within(t, func() string {
-		if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lease.Cooling {
+		if err := l.leaks.check(t.Context()); err != nil || l.state(addr) != lessee.Cooling {
 			return fmt.Sprintf("%s is %s after the pod is gone that had finished, %v", addr, l.state(addr), err)
 		}
 		return ""
@@ -674,17 +675,17 @@ func TestFinishedPodWithoutDELLosesItsAddressWhereAsked(t *testing.T) {
 	l.status(t, ends, corev1.PodSucceeded)
 	l.clock.pass(time.Hour)
 	began := l.clock.now()
-	for l.state(addr) == lease.Assigned && l.clock.now().Sub(began) < time.Hour {
+	for l.state(addr) == lessee.Assigned && l.clock.now().Sub(began) < time.Hour {
 		if err := l.leaks.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		l.clock.pass(time.Second)
 	}
-	if took := l.clock.now().Sub(began); l.state(addr) != lease.Cooling || took < 40*time.Second {
+	if took := l.clock.now().Sub(began); l.state(addr) != lessee.Cooling || took < 40*time.Second {
 		t.Errorf("%s is %s after %s, want it back after the grace period of 40s", addr, l.state(addr), took)
 	}
 	l.hasNoEndpoint(t, "zombie-ends")
-	if got := l.state(alive); got != lease.Assigned {
+	if got := l.state(alive); got != lessee.Assigned {
 		t.Errorf("%s of a pod that runs is %s", alive, got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // lostJournalQuarantineDuration is how long a leased address stays unused after the journal was lost, if
@@ -23,7 +24,7 @@ const lostJournalQuarantineDuration = 10 * time.Minute
 //
 // The pods are listed with a quorum read, because an informer may start from a stale state of the API
 // server's cache. The address of a pod missing from that state would become free after the quarantine.
-func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lease.Entry, error) {
+func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lessee.Entry, error) {
 	runsMachine := func(pod *corev1.Pod) bool { return a.addressOwnerOfPod(pod).IsVirtualMachine() }
 	if len(blocks) == 0 && !slices.ContainsFunc(a.pods.Informer.All(), runsMachine) {
 		return nil, nil

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -236,8 +237,8 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	at := l.sandbox(past)
 	at.Interface = "net1"
 	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))
-	r.Families = [][]lease.Pool{{detailed(t, ranges)}}
-	lost := apitest.Must[[]lease.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
+	r.Families = [][]lessee.Pool{{detailed(t, ranges)}}
+	lost := apitest.Must[[]lessee.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
 	sendDELs(t, l.Agent, past, at.ContainerID, "net1")
 	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
 	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The lessee finds the addresses that are kept for a pod, and [selection.Heir] decides which interface gets each.
@@ -74,7 +75,7 @@ func (a *Agent) searchAssumedAddresses(ctx context.Context, x *addition) error {
 	}
 	var assumed []netip.Addr
 	owner := x.Request.Owner
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool {
+	for _, e := range a.lessee.Where(func(e *lessee.Entry) bool {
 		return e.SandboxUnknown() && e.Sticky && e.Owner.PodUID == owner.PodUID && e.Owner != owner
 	}) {
 		k := selection.DecodeKept(lease.Kept{Addr: e.Addr, Interface: e.Owner.Interface, Detail: e.Detail}, selection.Kept)
@@ -94,7 +95,7 @@ func (a *Agent) searchAssumedAddresses(ctx context.Context, x *addition) error {
 	return nil
 }
 
-// matchIfNetworkUnchanged returns the [lease.Request.Match] for a new sandbox of the same pod, before any pool is
+// matchIfNetworkUnchanged returns the [lessee.Request.Match] for a new sandbox of the same pod, before any pool is
 // selected. An address matches unless it was stored with a different network, or the plugin would reject it.
 func matchIfNetworkUnchanged(q *cni.AddRequest) func(lease.Kept) lease.Match {
 	return func(kept lease.Kept) lease.Match {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // netnsDir is the directory in which the runtime keeps one file for the network namespace of each sandbox.
@@ -32,7 +32,7 @@ type netnsDir struct {
 // after a rollback a running sandbox is still found.
 const bootSeparator = "/../"
 
-// netnsFileID returns an ID for the file of a sandbox's network namespace, to be stored in [lease.Entry.Netns].
+// netnsFileID returns an ID for the file of a sandbox's network namespace, to be stored in [lessee.Entry.Netns].
 // The ID is DEVICE:INODE/BOOT/../NAME: the directory's device and inode, the boot if it is known, and the file's name.
 // It is "" if path is not a file in this directory.
 func (d netnsDir) netnsFileID(path string) string {
@@ -110,7 +110,7 @@ type podSandboxes struct {
 
 func (t *podSandboxes) allGone() bool { return !t.anyUnknown && len(t.present) == 0 }
 
-func (d netnsDir) groupSandboxesByExistence(entries []lease.Entry) (t podSandboxes) {
+func (d netnsDir) groupSandboxesByExistence(entries []lessee.Entry) (t podSandboxes) {
 	for _, e := range entries {
 		sandboxes := e.Sandboxes()
 		t.anyUnknown = t.anyUnknown || len(sandboxes) == 0 // An ADD may be about to come.

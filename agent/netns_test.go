@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // nameIn makes a name in a directory, as a runtime does for a sandbox.
@@ -102,20 +102,20 @@ func TestPodIsWithoutSandboxOnlyIfEachIsSeenToBeGone(t *testing.T) {
 	path := nameIn(t, d.path, "past")
 	past = d.netnsFileID(path)
 	removeName(t, path)
-	entry := func(netns map[string]string, container string, others ...string) lease.Entry {
-		return lease.Entry{State: lease.Assigned, Container: container, Others: others, Netns: netns}
+	entry := func(netns map[string]string, container string, others ...string) lessee.Entry {
+		return lessee.Entry{State: lessee.Assigned, Container: container, Others: others, Netns: netns}
 	}
 	for claim, test := range map[string]struct {
-		entries []lease.Entry
+		entries []lessee.Entry
 		over    bool
 		left    int
 	}{
-		"one that is gone":                     {[]lease.Entry{entry(map[string]string{"a": past}, "a")}, true, 0},
-		"one that is gone and one that is not": {[]lease.Entry{entry(map[string]string{"a": past, "b": there}, "a", "b")}, false, 1},
-		"one with two interfaces":              {[]lease.Entry{entry(map[string]string{"b": there}, "b"), entry(map[string]string{"b": there}, "b")}, false, 1},
-		"one that was not seen":                {[]lease.Entry{entry(map[string]string{"a": past}, "a", "b")}, false, 0},
-		"an address that waits for its ADD":    {[]lease.Entry{entry(map[string]string{"a": past}, "a"), entry(nil, "")}, false, 0},
-		"one from before the journal was lost": {[]lease.Entry{entry(nil, lease.UnknownSandbox)}, false, 0},
+		"one that is gone":                     {[]lessee.Entry{entry(map[string]string{"a": past}, "a")}, true, 0},
+		"one that is gone and one that is not": {[]lessee.Entry{entry(map[string]string{"a": past, "b": there}, "a", "b")}, false, 1},
+		"one with two interfaces":              {[]lessee.Entry{entry(map[string]string{"b": there}, "b"), entry(map[string]string{"b": there}, "b")}, false, 1},
+		"one that was not seen":                {[]lessee.Entry{entry(map[string]string{"a": past}, "a", "b")}, false, 0},
+		"an address that waits for its ADD":    {[]lessee.Entry{entry(map[string]string{"a": past}, "a"), entry(nil, "")}, false, 0},
+		"one from before the journal was lost": {[]lessee.Entry{entry(nil, lessee.UnknownSandbox)}, false, 0},
 	} {
 		if seen := d.groupSandboxesByExistence(test.entries); seen.allGone() != test.over || len(seen.present) != test.left {
 			t.Errorf("%s: %+v, want it over: %t, and %d left", claim, seen, test.over, test.left)
@@ -140,7 +140,7 @@ func TestSandboxThatIsThereKeepsItsAddressWhateverAGCSays(t *testing.T) {
 		if _, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: q.Network}); err != nil {
 			t.Fatal(err)
 		}
-		assigned := slices.DeleteFunc(a.lessee.Entries(), func(e lease.Entry) bool { return e.State != lease.Assigned })
+		assigned := slices.DeleteFunc(a.lessee.Entries(), func(e lessee.Entry) bool { return e.State != lessee.Assigned })
 		if len(assigned) != want {
 			t.Errorf("%d addresses are assigned, want %d", len(assigned), want)
 		}

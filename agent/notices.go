@@ -19,14 +19,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 type assignmentOutcome struct {
 	pod      *corev1.Pod
 	selected selection.SelectedPools
 	// addresses are the journal entries of the interface's current addresses.
-	addresses  []lease.Entry
+	addresses  []lessee.Entry
 	lostByMove lossReasonByAddress
 	// lostWithNetwork holds the addresses that the interface had in a different network, or in a part of a
 	// pool that is not this node's.
@@ -40,7 +40,7 @@ type assignmentOutcome struct {
 type podWarning struct{ reason, text string }
 
 // reportOutcome records the events of a CNI ADD, and does not wait for them to be written.
-func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
+func (a *Agent) reportOutcome(x *addition, entries []lessee.Entry, err error) {
 	if err == nil && x.PoolsErr == nil {
 		a.recordPodWarningEvents(x, entries)
 	}
@@ -52,14 +52,14 @@ func (a *Agent) reportOutcome(x *addition, entries []lease.Entry, err error) {
 	}
 }
 
-func (a *Agent) recordPodWarningEvents(x *addition, entries []lease.Entry) {
+func (a *Agent) recordPodWarningEvents(x *addition, entries []lessee.Entry) {
 	s := assignmentOutcome{pod: x.Pod.Object, selected: x.Selected, addresses: entries, lostByMove: x.lostByMove, lostWithNetwork: maps.Clone(x.Kept)}
 	maps.DeleteFunc(s.lostByMove, func(addr netip.Addr, _ string) bool { return x.IsRequested(addr) })
 	maps.DeleteFunc(s.lostWithNetwork, func(addr netip.Addr, reason string) bool { return reason == "" || x.IsRequested(addr) })
 	if s.selected.Last && len(s.selected.Routes) > 0 {
 		var err error
 		uid := entries[0].Owner.PodUID
-		if s.podAddresses, err = agentapi.AssignedConfigs(a.lessee, func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
+		if s.podAddresses, err = agentapi.AssignedConfigs(a.lessee, func(e *lessee.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
 			s.selected.Routes = nil // It is unknown which routes were dropped.
 		}
 	}
@@ -162,7 +162,7 @@ func (s *assignmentOutcome) podRequestAllowsPool(pool string, version int64) boo
 
 // warnIfKeptAddressesReserved records an event for each pinned address that a pod gets again although a
 // SpiderReservedIP contains it, or a pool has it as a router and the pod does not name it.
-func (a *Agent) warnIfKeptAddressesReserved(x *addition, entries []lease.Entry) {
+func (a *Agent) warnIfKeptAddressesReserved(x *addition, entries []lessee.Entry) {
 	pod := x.Pod.Object
 	for _, e := range entries {
 		if !e.Sticky {

@@ -20,12 +20,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
-	kept := lease.Entry{
-		Addr: netip.MustParseAddr("10.65.0.1"), Owner: lease.Owner{PodUID: "u", Interface: "eth0"}, Sticky: true,
+	kept := lessee.Entry{
+		Addr: netip.MustParseAddr("10.65.0.1"), Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}, Sticky: true,
 		Detail: json.RawMessage(`{"pool":"former","prefix":"10.65.0.1/24"}`),
 	}
 	named := selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{{Name: "present"}}, From: "annotation ippool"}
@@ -47,7 +47,7 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, ""},
 		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
 	} {
-		test.of.pod, test.of.addresses = &corev1.Pod{Annotations: test.annotations}, []lease.Entry{kept}
+		test.of.pod, test.of.addresses = &corev1.Pod{Annotations: test.annotations}, []lessee.Entry{kept}
 		var got string
 		for _, n := range test.of.podWarnings(identity.AddressKeepingRules{}, func(_ netip.Addr, pool string) string { return pool }) {
 			got += n.reason + ": " + n.text

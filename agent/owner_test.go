@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // operated creates a pod of an operator on the agent's node.
@@ -33,7 +34,7 @@ func TestEndpointThatEndedWithItsOwnerIsNotWrittenAnew(t *testing.T) {
 	l.stop(t, pod)
 	l.vanish(t, pod.Name)
 	s.deleteEndpoint(t, l.Agent, pod.Name)
-	if l.state(addr) != lease.Retained {
+	if l.state(addr) != lessee.Retained {
 		t.Fatalf("the journal says %q: nothing tempts the agent", l.state(addr))
 	}
 	l.writeEndpoint(t, pod.Name)
@@ -44,7 +45,7 @@ func TestMissingEndpointGetsTheOwnerOfTheLatestPodOfItsName(t *testing.T) {
 	s := startServer(t)
 	l := s.begin(t, s.node(t, "succeeded").Name, leasetest.NewDisk(nil))
 	runAndEnd := func(pod *corev1.Pod, ranges string) netip.Addr {
-		addr := l.give(t, pod, ranges, func(r *lease.Request) {
+		addr := l.give(t, pod, ranges, func(r *lessee.Request) {
 			r.Match = func(lease.Kept) lease.Match { return lease.NoMatch } // The second pod is in another network.
 		})
 		l.stop(t, pod)
@@ -54,7 +55,7 @@ func TestMissingEndpointGetsTheOwnerOfTheLatestPodOfItsName(t *testing.T) {
 	}
 	earlier := runAndEnd(l.operated(t, "succeeded-0", map[string]string{identity.KeepAnnotation: "true"}), "10.92.1.1-10.92.1.9")
 	later := runAndEnd(l.bear(t, "succeeded-0", true), "10.92.2.1-10.92.2.9")
-	if earlier == later || l.state(earlier) != lease.Retained {
+	if earlier == later || l.state(earlier) != lessee.Retained {
 		t.Fatalf("the journal has no entry of the first pod, so this shows nothing: %+v", l.lessee.Entries())
 	}
 	l.writeEndpoint(t, "succeeded-0")

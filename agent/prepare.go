@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // prepareAddressesForPod does the slow work of a pod's CNI ADDs in advance, such as leasing addresses. It
@@ -99,7 +99,7 @@ func (a *Agent) preparePinnedAddress(ctx context.Context, x *addition) error {
 	}
 	for ; x.PoolsErr == nil; a.buildRequest(x) {
 		err := a.lessee.Prepare(ctx, x.Request)
-		if !errors.Is(err, lease.ErrUnsurveyed) {
+		if !errors.Is(err, lessee.ErrUnsurveyed) {
 			return err
 		}
 		if err := a.surveys.awaitSurveys(ctx, x, err); err != nil {
@@ -112,7 +112,7 @@ func (a *Agent) preparePinnedAddress(ctx context.Context, x *addition) error {
 // leaseAheadOfCNIAdd makes sure that a free address is leased for a pod that has no address and is about to
 // send a CNI ADD. The pod may have started or been deleted meanwhile. The pod is then no longer counted:
 // either this function sees the change in the cache, or a later pod event reports it.
-func (a *Agent) leaseAheadOfCNIAdd(pod *corev1.Pod, r lease.Request) {
+func (a *Agent) leaseAheadOfCNIAdd(pod *corev1.Pod, r lessee.Request) {
 	uid := r.Owner.PodUID
 	a.demand.expectAddFromPod(uid, r.Families)
 	now, ok := a.pods.Cached(pod.Namespace, pod.Name)

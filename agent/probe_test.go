@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestProbeIsLongOnlyWhereAnotherHolderIsLikely(t *testing.T) {
@@ -16,18 +16,18 @@ func TestProbeIsLongOnlyWhereAnotherHolderIsLikely(t *testing.T) {
 	byDefault := func(*daemon.Config) {}
 	for name, c := range map[string]struct {
 		configure func(*daemon.Config)
-		entry     lease.Entry
+		entry     lessee.Entry
 		want      cni.Probe
 	}{
-		"any address":                       {byDefault, lease.Entry{Origin: lease.OriginPicked}, cni.ProbeQuick},
-		"a kept address":                    {byDefault, lease.Entry{Sticky: true}, cni.ProbeQuick},
-		"the static address of each pod":    {byDefault, lease.Entry{Origin: lease.OriginNamed}, cni.ProbeQuick},
-		"a static address at its first use": {byDefault, lease.Entry{Sticky: true, Origin: lease.OriginNamed}, cni.ProbeLong},
-		"an address that has had a holder":  {byDefault, lease.Entry{Addr: used}, cni.ProbeLong},
-		"a pod that has met a holder":       {byDefault, lease.Entry{Owner: lease.Owner{PodUID: "met"}}, cni.ProbeLong},
-		"a pod that met one long ago":       {byDefault, lease.Entry{Owner: lease.Owner{PodUID: "once"}}, cni.ProbeQuick},
-		"with detection on":                 {func(c *daemon.Config) { c.EnableIPConflictDetection, c.ProbeAddresses = true, false }, lease.Entry{}, cni.ProbeRequired},
-		"with the probes off":               {func(c *daemon.Config) { c.ProbeAddresses = false }, lease.Entry{Addr: used}, ""},
+		"any address":                       {byDefault, lessee.Entry{Origin: lessee.OriginPicked}, cni.ProbeQuick},
+		"a kept address":                    {byDefault, lessee.Entry{Sticky: true}, cni.ProbeQuick},
+		"the static address of each pod":    {byDefault, lessee.Entry{Origin: lessee.OriginNamed}, cni.ProbeQuick},
+		"a static address at its first use": {byDefault, lessee.Entry{Sticky: true, Origin: lessee.OriginNamed}, cni.ProbeLong},
+		"an address that has had a holder":  {byDefault, lessee.Entry{Addr: used}, cni.ProbeLong},
+		"a pod that has met a holder":       {byDefault, lessee.Entry{Owner: lessee.Owner{PodUID: "met"}}, cni.ProbeLong},
+		"a pod that met one long ago":       {byDefault, lessee.Entry{Owner: lessee.Owner{PodUID: "once"}}, cni.ProbeQuick},
+		"with detection on":                 {func(c *daemon.Config) { c.EnableIPConflictDetection, c.ProbeAddresses = true, false }, lessee.Entry{}, cni.ProbeRequired},
+		"with the probes off":               {func(c *daemon.Config) { c.ProbeAddresses = false }, lessee.Entry{Addr: used}, ""},
 	} {
 		a := &Agent{Daemon: &daemon.Daemon{Now: func() time.Time { return now }}, config: daemon.DefaultConfig()}
 		c.configure(&a.config)

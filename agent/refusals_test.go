@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestOnlyFaultsOfTheNodeCountAsErrors(t *testing.T) {
@@ -26,8 +26,8 @@ func TestOnlyFaultsOfTheNodeCountAsErrors(t *testing.T) {
 		want    string
 	}{
 		{cni.PathAdd, &cni.AddRequest{}, x.withPools(errors.New("no space left on device")), "lan error"},
-		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lease.ExhaustedError{Pools: []string{"v6"}}), "v6 exhausted"},
-		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lease.TakenError{}), "lan request"},
+		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lessee.ExhaustedError{Pools: []string{"v6"}}), "v6 exhausted"},
+		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lessee.TakenError{}), "lan request"},
 		{cni.PathAdd, &cni.AddRequest{}, agentapi.InvalidConfigError(errors.New("no such pool")), " request"},
 		{cni.PathAdd, &cni.AddRequest{}, fmt.Errorf("the IPAMClaim is %w", agentapi.ErrRetrySoon), " request"},
 		{cni.PathCoordination, &cni.CoordinationRequest{}, fmt.Errorf("the CIDRs are %w", agentapi.ErrRetrySoon), " error"},

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const journalChangedMessage = "it has changed meanwhile: ask again"
@@ -26,7 +26,7 @@ func (a *Agent) handleManualAddressRelease(ctx context.Context, q *cni.ReleaseRe
 	if err := a.checkReadyToAssign(); err != nil {
 		return nil, err
 	}
-	found := a.lessee.Where(func(e *lease.Entry) bool { return e.Addr == q.Address })
+	found := a.lessee.Where(func(e *lessee.Entry) bool { return e.Addr == q.Address })
 	if len(found) == 0 {
 		return &cni.ReleaseResult{Reason: "no pod of node " + a.node.Name + " has it, and the node gives up its lease when another node needs it"}, nil
 	}
@@ -34,9 +34,9 @@ func (a *Agent) handleManualAddressRelease(ctx context.Context, q *cni.ReleaseRe
 	switch {
 	case e.InConflict():
 		return a.endIPConflictQuarantine(q)
-	case e.State == lease.Assigned, e.State == lease.Placing && !e.GivenUp():
+	case e.State == lessee.Assigned, e.State == lessee.Placing && !e.GivenUp():
 		return a.releaseAssignedAddressIfLeaked(ctx, q, e)
-	case e.State == lease.Retained:
+	case e.State == lessee.Retained:
 		return &cni.ReleaseResult{Reason: "it is kept for " + e.Identity().String()}, nil
 	}
 	return &cni.ReleaseResult{Reason: "it is released already: it is " + string(e.State)}, nil
@@ -60,7 +60,7 @@ func (a *Agent) endIPConflictQuarantine(q *cni.ReleaseRequest) (*cni.ReleaseResu
 
 // releaseAssignedAddressIfLeaked releases all addresses of a pod that does not exist or has finished, and whose
 // sandboxes are gone. [leakCollector.check] would do the same at its next check.
-func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
+func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.ReleaseRequest, e lessee.Entry) (*cni.ReleaseResult, error) {
 	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
 	pod, err := a.pods.FetchPodOfEntry(ctx, e)
 	if err != nil {
@@ -91,8 +91,8 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 		if err := a.leaks.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
 			return nil, err
 		}
-		isStillAssigned := func(now *lease.Entry) bool {
-			return now.Addr == e.Addr && now.Owner == e.Owner && now.State == lease.Assigned
+		isStillAssigned := func(now *lessee.Entry) bool {
+			return now.Addr == e.Addr && now.Owner == e.Owner && now.State == lessee.Assigned
 		}
 		if len(a.lessee.Where(isStillAssigned)) > 0 {
 			return unknownSandbox, nil

@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
-func sandboxOf(at cni.Attachment) lease.Sandbox {
-	return lease.Sandbox{Owner: lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}, Container: at.ContainerID}
+func sandboxOf(at cni.Attachment) lessee.Sandbox {
+	return lessee.Sandbox{Owner: lessee.Owner{PodUID: at.Pod.UID, Interface: at.Interface}, Container: at.ContainerID}
 }
 
-// newLeaseRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
+// newLeaseRequest builds a [lessee.Request] from the fields of a CNI ADD alone, without the Pod object. That is
 // enough for a pod that already has addresses.
-func newLeaseRequest(q *cni.AddRequest) lease.Request {
-	return lease.Request{
+func newLeaseRequest(q *cni.AddRequest) lessee.Request {
+	return lessee.Request{
 		Owner:     sandboxOf(q.Attachment).Owner,
 		Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name,
@@ -33,7 +33,7 @@ func newLeaseRequest(q *cni.AddRequest) lease.Request {
 
 // withAddressOwnerFromPod adds to a request what only the Pod object shows: the identity to which the addresses belong,
 // and the pod's top-level owner, which the SpiderEndpoint shows.
-func withAddressOwnerFromPod(r lease.Request, pod *selection.Pod) lease.Request {
+func withAddressOwnerFromPod(r lessee.Request, pod *selection.Pod) lessee.Request {
 	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
 		r.Owner.PodUID = pod.UID
 	}
@@ -113,11 +113,11 @@ func (a *Agent) selectPools(x *addition, use cluster.AddressUse) error {
 }
 
 // requestForAllVersions returns the request with an unusable pool for each IP version that only a kept address can serve.
-func (x *addition) requestForAllVersions() lease.Request {
+func (x *addition) requestForAllVersions() lessee.Request {
 	r := x.Request
 	r.Families = slices.Clone(r.Families)
 	for _, u := range x.Selected.Unserved {
-		r.Families = append(r.Families, []lease.Pool{{IPv6: u.Version == 6, Ranges: &netipx.IPSet{}, Unusable: agentapi.InvalidConfigError(u.Err)}})
+		r.Families = append(r.Families, []lessee.Pool{{IPv6: u.Version == 6, Ranges: &netipx.IPSet{}, Unusable: agentapi.InvalidConfigError(u.Err)}})
 	}
 	return r
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // When etcd is restored from a snapshot, the API server's objects go back in time, but journals and running
@@ -37,7 +38,7 @@ const journalReplayRetryPause = 2 * time.Second
 // journalReplay writes the journal back to the API server after a restore of etcd.
 type journalReplay struct {
 	*daemon.Daemon
-	lessee    *lease.Lessee
+	lessee    *lessee.Lessee
 	blocks    *leaseWatcher
 	endpoints *endpoints.Writer
 	leaks     *leakCollector
@@ -142,8 +143,8 @@ func (a *Agent) detectEtcdRestoreFromBlock(ctx context.Context) (bool, error) {
 	var answer apierrors.APIStatus
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
-		return a.lessee.Ready() == nil && slices.ContainsFunc(a.lessee.Entries(), func(e lease.Entry) bool {
-			return e.State != lease.Yielding && !e.Moved && known.Prefix().Contains(e.Addr)
+		return a.lessee.Ready() == nil && slices.ContainsFunc(a.lessee.Entries(), func(e lessee.Entry) bool {
+			return e.State != lessee.Yielding && !e.Moved && known.Prefix().Contains(e.Addr)
 		}), nil
 	case errors.As(err, &answer):
 		return false, nil // This error says nothing about the block.

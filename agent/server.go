@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func (a *Agent) socketHandler() http.Handler {
@@ -78,7 +78,7 @@ func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string
 	var addresses []slog.Attr
 	if del, ok := any(q).(*cni.DelRequest); ok {
 		if entries := a.lessee.Where(matchAttachment(del.Attachment)); len(entries) > 0 {
-			addresses = append(addresses, slog.String("address", join(entries, ",", func(e lease.Entry) string { return e.Addr.String() })))
+			addresses = append(addresses, slog.String("address", join(entries, ",", func(e lessee.Entry) string { return e.Addr.String() })))
 		}
 	}
 	result, err := serve(metrics.WithRequestCause(ctx, filepath.Base(path)), q)
@@ -127,7 +127,7 @@ func (a *Agent) observeRefusal(path string, q any, err error) {
 	if failed, ok := errors.AsType[*assignmentError](err); ok {
 		refusal.Pools = failed.pools
 	}
-	if exhausted, ok := errors.AsType[*lease.ExhaustedError](err); ok {
+	if exhausted, ok := errors.AsType[*lessee.ExhaustedError](err); ok {
 		refusal.Reason, refusal.Pools = metrics.RefusedExhausted, exhausted.Pools
 	} else if isFaultOfRequest(path, err) {
 		refusal.Reason = metrics.RefusedRequest
@@ -138,7 +138,7 @@ func (a *Agent) observeRefusal(path string, q any, err error) {
 // isFaultOfRequest reports whether an error follows from what a pod or its network asks for. A tenant can cause
 // such an error on a sound node.
 func isFaultOfRequest(path string, err error) bool {
-	_, isTaken := errors.AsType[*lease.TakenError](err)
+	_, isTaken := errors.AsType[*lessee.TakenError](err)
 	lacksPool := errors.Is(err, selection.ErrPoolAwaited)
 	lacksObject := path == cni.PathAdd && errors.Is(err, agentapi.ErrRetrySoon)
 	return isTaken || lacksPool || lacksObject || agentapi.CNIError(err).Code == uint(cnitypes.ErrInvalidNetworkConfig)

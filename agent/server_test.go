@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // starting returns an agent that does not know its node's leases yet, and has no API server.
@@ -31,7 +32,7 @@ func starting(t testing.TB) *Agent {
 }
 
 // offline is starting with a log and the entries of a journal.
-func offline(t testing.TB, log *slog.Logger, entries ...lease.Entry) *Agent {
+func offline(t testing.TB, log *slog.Logger, entries ...lessee.Entry) *Agent {
 	t.Helper()
 	d := connected(t, &rest.Config{Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("there is no API server")
@@ -109,9 +110,9 @@ func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 		"a pod that is gone": func(a *Agent) error { a.leaks.reportReleased(a.lessee.ReleasePod("u")); return nil },
 	} {
 		var log bytes.Buffer
-		a := offline(t, slog.New(slog.NewJSONHandler(&log, nil)), lease.Entry{
-			Addr: netip.MustParseAddr("10.0.0.1"), State: lease.Assigned, Container: "c", Network: "net",
-			Owner: lease.Owner{PodUID: "u", Interface: "eth0"}, Namespace: "default",
+		a := offline(t, slog.New(slog.NewJSONHandler(&log, nil)), lessee.Entry{
+			Addr: netip.MustParseAddr("10.0.0.1"), State: lessee.Assigned, Container: "c", Network: "net",
+			Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}, Namespace: "default",
 			Pod: "db", Kind: "VirtualMachineInstance", Bearer: "virt-launcher-db-x7k2p", Sticky: true,
 		})
 		if err := release(a); err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // loops lists what the agent runs: some loops from its start, and the others once it may assign addresses.
@@ -56,7 +56,7 @@ func (a *Agent) loops(listener net.Listener) (atOnce, whenReady []agentapi.Loop)
 }
 
 // runWorkers starts all goroutines of the agent, and returns when they have ended.
-func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk) error {
+func (a *Agent) runWorkers(ctx context.Context, disk lessee.Disk) error {
 	if err := a.initLessee(disk, endpoints.NewQueue(ctx)); err != nil {
 		return err
 	}
@@ -126,14 +126,14 @@ func (a *Agent) syncWithCluster(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// loadLeases reads the node's leases from the API server, and starts [lease.Lessee] with them. If the journal
+// loadLeases reads the node's leases from the API server, and starts [lessee.Lessee] with them. If the journal
 // was lost, it also finds out which leased addresses are in use.
 func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return err
 	}
-	var inUse []lease.Entry
+	var inUse []lessee.Entry
 	if journalLost {
 		if inUse, err = a.rebuildJournal(ctx, leases.Blocks); err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Stepped is an agent that starts no goroutine of its own. Its caller feeds its caches, and runs each step of its
@@ -25,7 +26,7 @@ type Stepped struct {
 	*Agent
 	// [Stepped.Open] sets these fields.
 	Node      lease.Node
-	Lessee    *lease.Lessee
+	Lessee    *lessee.Lessee
 	Endpoints *endpoints.Writer
 	Recorder  *history.Recorder
 	Features  []agentapi.Feature
@@ -60,7 +61,7 @@ func Step(a *Agent, s Surroundings) *Stepped {
 func (s *Stepped) ReadNode(ctx context.Context) (*corev1.Node, error) { return s.ownNode.Fetch(ctx) }
 
 // Open gives the agent its journal. rebuilt is called when a new journal has all that a lost one had.
-func (s *Stepped) Open(node lease.Node, disk lease.Disk, isNew bool, rebuilt func() error, queue workqueue.TypedRateLimitingInterface[string]) error {
+func (s *Stepped) Open(node lease.Node, disk lessee.Disk, isNew bool, rebuilt func() error, queue workqueue.TypedRateLimitingInterface[string]) error {
 	s.node, s.journalIsNew, s.markJournalRebuilt = node, isNew, rebuilt
 	err := s.initLessee(disk, queue)
 	s.Node, s.Lessee, s.Endpoints, s.Recorder, s.Features = node, s.lessee, s.endpoints, s.assignments, s.features

@@ -20,17 +20,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // supersededCheckPeriod is how often the agent looks for superseded sandboxes, unless a pod or a block changes.
 const supersededCheckPeriod = 30 * time.Second
 
 // addressWithdrawer takes an address from the sandbox of a pod that is gone, as soon as another pod gets that address.
-// [lease.Lessee.IsSuperseded] decides, and the container node-network does it. Without that container the old sandbox
+// [lessee.Lessee.IsSuperseded] decides, and the container node-network does it. Without that container the old sandbox
 // goes on answering, and the probe makes its successor wait.
 type addressWithdrawer struct {
 	node     lease.Node
-	lessee   *lease.Lessee
+	lessee   *lessee.Lessee
 	pods     *agentapi.Pods
 	netns    netnsDir
 	releases releaseReporter
@@ -61,7 +62,7 @@ func (w *addressWithdrawer) run(ctx context.Context) error {
 
 // check withdraws the addresses of all superseded sandboxes. A pod that the cache shows costs no request.
 func (w *addressWithdrawer) check(ctx context.Context) error {
-	return w.withdrawWhere(ctx, func(u lease.OldUse) bool {
+	return w.withdrawWhere(ctx, func(u lessee.OldUse) bool {
 		pod, ok := w.pods.CachedWithUID(cni.Pod{Namespace: u.Namespace, Name: u.Pod, UID: u.PodUID})
 		return !ok || cluster.AllContainersFinished(pod)
 	})
@@ -69,19 +70,19 @@ func (w *addressWithdrawer) check(ctx context.Context) error {
 
 // makeWayFor withdraws the addresses of an ADD from earlier pods on this node. The ADD waits for that, because a main
 // plugin may leave the node's old route in place, or be refused an address or MAC address that the node has twice.
-func (w *addressWithdrawer) makeWayFor(ctx context.Context, entries []lease.Entry) {
-	if !slices.ContainsFunc(entries, func(e lease.Entry) bool { return len(e.Earlier) > 0 }) {
+func (w *addressWithdrawer) makeWayFor(ctx context.Context, entries []lessee.Entry) {
+	if !slices.ContainsFunc(entries, func(e lessee.Entry) bool { return len(e.Earlier) > 0 }) {
 		return
 	}
-	isInTheWay := func(u lease.OldUse) bool {
-		return slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Addr == u.Addr })
+	isInTheWay := func(u lessee.OldUse) bool {
+		return slices.ContainsFunc(entries, func(e lessee.Entry) bool { return e.Addr == u.Addr })
 	}
 	if w.withdrawWhere(ctx, isInTheWay) != nil {
 		w.trigger() // The loop reports the failure, and the probe finds the old sandbox meanwhile.
 	}
 }
 
-func (w *addressWithdrawer) withdrawWhere(ctx context.Context, isSuspect func(lease.OldUse) bool) (err error) {
+func (w *addressWithdrawer) withdrawWhere(ctx context.Context, isSuspect func(lessee.OldUse) bool) (err error) {
 	if w.withdraw == nil {
 		return nil
 	}
@@ -93,7 +94,7 @@ func (w *addressWithdrawer) withdrawWhere(ctx context.Context, isSuspect func(le
 	return err
 }
 
-func (w *addressWithdrawer) withdrawIfSuperseded(ctx context.Context, u lease.OldUse) error {
+func (w *addressWithdrawer) withdrawIfSuperseded(ctx context.Context, u lessee.OldUse) error {
 	if isSuperseded, err := w.lessee.IsSuperseded(ctx, u); !isSuperseded || err != nil {
 		return err
 	}

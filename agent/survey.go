@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -54,7 +54,7 @@ func (s *poolSurveyWaiter) isAddressSurveyed(addr netip.Addr) bool {
 	return slices.ContainsFunc(holder.PoolsContaining(s.pools.List(), addr), s.surveyor.IsSurveyed)
 }
 
-// isFirstSurveyPending implements [lease.Request.Unsurveyed], and notes the pool for [poolSurveyWaiter.awaitSurveys].
+// isFirstSurveyPending implements [lessee.Request.Unsurveyed], and notes the pool for [poolSurveyWaiter.awaitSurveys].
 func (s *poolSurveyWaiter) isFirstSurveyPending(x *addition, stored json.RawMessage) bool {
 	detail, err := cluster.DecodeAddressConfig(stored)
 	pool, ok := s.pools.Get(detail.Pool)
@@ -73,7 +73,7 @@ func (s *poolSurveyWaiter) awaitSurveys(ctx context.Context, x *addition, failur
 			continue
 		}
 		if err := s.waitUntilPoolSurveyed(ctx, pool); err != nil {
-			return fmt.Errorf("%w: %w", lease.ErrUnsurveyed, err)
+			return fmt.Errorf("%w: %w", lessee.ErrUnsurveyed, err)
 		}
 		x.surveyed, failure = append(x.surveyed, pool), nil
 	}

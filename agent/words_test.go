@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // onePool has the pool "rack".
@@ -62,7 +62,7 @@ func TestMessagesHaveTheWordsThatAlertsLookFor(t *testing.T) {
 		{"a pod in a network that cannot be read", added(`{`, ""), "spiderpool IP allocation error"},
 		{"a pod that the runtime does not name", added(`{"cniVersion":"1.0.0","name":"n","ipam":{"type":"spiderpool"}}`, ""), "spiderpool IP allocation error"},
 		{"a pod without an address for any reason", agentapi.CNIError(errors.New("any")), "spiderpool IP allocation error"},
-		{"a pool that is used up", agentapi.CNIError(&lease.ExhaustedError{Pools: []string{"rack"}}), "all IP addresses used out"},
+		{"a pool that is used up", agentapi.CNIError(&lessee.ExhaustedError{Pools: []string{"rack"}}), "all IP addresses used out"},
 		{"a pool for other nodes", selected(v2beta1.IPPoolSpec{NodeName: []string{"other"}}), "unmatched Node name of IPPool rack"},
 		{"a pool for other networks", selected(v2beta1.IPPoolSpec{MultusName: []string{"kube-system/a", "b"}}),
 			"the spec.multusName [kube-system/a b] in the IPPool rack used by the Pod interface eth0 is not matched"},

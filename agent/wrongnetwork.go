@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // A pod gets a sandbox without its networks while Multus is not the runtime's first CNI configuration. That happens on a
@@ -50,7 +51,7 @@ func (a *Agent) warnIfPodInWrongNetwork(was, pod *corev1.Pod) {
 
 // hasStatusOfEarlierSandbox reports whether a pod's network status is known to be older than its sandbox. The kubelet
 // reports a sandbox before its IP, so a status without the pod's IP may also be the newer of the two.
-func (a *Agent) hasStatusOfEarlierSandbox(was, pod *corev1.Pod, entries []lease.Entry) bool {
+func (a *Agent) hasStatusOfEarlierSandbox(was, pod *corev1.Pod, entries []lessee.Entry) bool {
 	annotated := lease.Endpoint{Addresses: cluster.ReportedAddresses(&corev1.Pod{ObjectMeta: pod.ObjectMeta})}
 	switch {
 	case was == nil: // No sandbox has got an address of a pool just now, because the agent was not running.
@@ -59,17 +60,17 @@ func (a *Agent) hasStatusOfEarlierSandbox(was, pod *corev1.Pod, entries []lease.
 		return true
 	}
 	// Some network plugins give a pod's next sandbox the same IP.
-	return cluster.HadSandbox(was) && slices.ContainsFunc(entries, func(e lease.Entry) bool { return annotated.Has(e.Addr) && a.isWithoutSandbox(&e) })
+	return cluster.HadSandbox(was) && slices.ContainsFunc(entries, func(e lessee.Entry) bool { return annotated.Has(e.Addr) && a.isWithoutSandbox(&e) })
 }
 
 // isServedByHoldfast reports whether a pod has its addresses although no network status says so. Holdfast may be the
 // only network, or somebody has removed the status. The first interface says nothing about further networks.
-func (a *Agent) isServedByHoldfast(pod *corev1.Pod, entries []lease.Entry) bool {
+func (a *Agent) isServedByHoldfast(pod *corev1.Pod, entries []lessee.Entry) bool {
 	needsOnlyFirst := pod.Annotations[nadv1.NetworkAttachmentAnnot] == ""
 	if needsOnlyFirst && slices.ContainsFunc(cluster.ReportedAddresses(&corev1.Pod{Status: pod.Status}), a.isFromPool) {
 		return true
 	}
-	return slices.ContainsFunc(entries, func(e lease.Entry) bool {
+	return slices.ContainsFunc(entries, func(e lessee.Entry) bool {
 		if e.Owner.Interface == cluster.FirstInterface {
 			return needsOnlyFirst && holder.IsInPodStatus(pod, e.Addr)
 		}
@@ -83,9 +84,9 @@ func (a *Agent) isFromPool(r lease.EndpointAddress) bool {
 
 // isWithoutSandbox reports whether no ADD has asked for the address of an entry, or its sandboxes are known to have ended.
 // The DEL of a sandbox from before a boot never comes if the runtime has lost Multus' configuration.
-func (a *Agent) isWithoutSandbox(e *lease.Entry) bool {
+func (a *Agent) isWithoutSandbox(e *lessee.Entry) bool {
 	mayExist := func(container string) bool {
 		return e.Netns[container] == "" || a.netns.existenceOfSandbox(e.Netns[container]) == sandboxPresent
 	}
-	return e.State != lease.Assigned || !slices.ContainsFunc(e.Sandboxes(), mayExist)
+	return e.State != lessee.Assigned || !slices.ContainsFunc(e.Sandboxes(), mayExist)
 }

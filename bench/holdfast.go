@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // holdfast runs Holdfast with the default settings of conf.yml. As in the chart, each node has an agent, and
@@ -155,12 +155,12 @@ func (h *holdfast) held(ctx context.Context, pods []*pod) (int, error) {
 		if err := inspect.Journal(ctx, a.socket, true, time.Now(), &text); err != nil {
 			return 0, err
 		}
-		var entries []lease.Entry
+		var entries []lessee.Entry
 		if err := json.Unmarshal(text.Bytes(), &entries); err != nil {
 			return 0, fmt.Errorf("the agent's journal: %w", err)
 		}
 		for _, e := range entries {
-			if e.State == lease.Assigned || e.State == lease.Placing || e.State == lease.Retained {
+			if e.State == lessee.Assigned || e.State == lessee.Placing || e.State == lessee.Retained {
 				names[e.Namespace+"/"+e.PodName()] = true
 			}
 		}

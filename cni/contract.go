@@ -37,7 +37,7 @@ const (
 	// plugin uses it.
 	PathRelease = "/v1/release"
 	// PathJournal answers GET with the entries of the node's journal, for operators and tests. Each entry is
-	// a lease.Entry.
+	// a lessee.Entry.
 	PathJournal = "/v1/journal"
 )
 

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers agent/journal/ agent/disk.go lease/journal.go lease/yield.go
+//scenario:covers agent/journal/ agent/disk.go lease/lessee/journal.go lease/lessee/yield.go
 //scenario:takes 2m
 
 package e2e

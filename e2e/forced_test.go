@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers lease/superseded.go agent/superseded.go cni/coordinator/withdraw.go
+//scenario:covers lease/lessee/superseded.go agent/superseded.go cni/coordinator/withdraw.go
 //scenario:takes 70s
 
 package e2e

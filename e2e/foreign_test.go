@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cni/detect/ cni/conflictprobe.go cni/coordinator/probe.go lease/ipconflict.go agent/conflict.go agent/guard.go internal/network/nodenet/keeper/guard.go
+//scenario:covers cni/detect/ cni/conflictprobe.go cni/coordinator/probe.go lease/lessee/ipconflict.go agent/conflict.go agent/guard.go internal/network/nodenet/keeper/guard.go
 //scenario:takes 70s
 
 package e2e

@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The annotations of pods with several interfaces.
@@ -173,7 +173,7 @@ func (s *scenario) journaled(pod *corev1.Pod) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	var entries []lease.Entry
+	var entries []lessee.Entry
 	if err := json.Unmarshal([]byte(printed), &entries); err != nil {
 		return nil, err
 	}

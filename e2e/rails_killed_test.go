@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // DRANET publishes at most 128 devices of a node, so the pods take turns. Each reports when it ran, and the
@@ -73,7 +73,7 @@ func TestCardsHaveOneAddressEachWhileProgramsAreKilled(t *testing.T) {
 				return 0, fmt.Errorf("the agent of %s does not answer", node.Name)
 			}
 			for _, e := range node.Journal {
-				if e.State != lease.Cooling && e.Namespace == s.namespace && e.Owner.Interface != "eth0" {
+				if e.State != lessee.Cooling && e.Namespace == s.namespace && e.Owner.Interface != "eth0" {
 					held++
 				}
 			}

@@ -1,8 +1,6 @@
 package lease
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -53,8 +51,8 @@ func (b Bearers) Complete() bool {
 // Has reports whether a pod is in the list.
 func (b Bearers) Has(pod Bearer) bool { return slices.Contains(b.All(), pod) }
 
-// withPod returns the list with pod added and the ended pods removed. It fails if the list is full.
-func (b Bearers) withPod(pod Bearer, ended []Bearer) (Bearers, error) {
+// WithPod returns the list with pod added and the ended pods removed. It fails if the list is full.
+func (b Bearers) WithPod(pod Bearer, ended []Bearer) (Bearers, error) {
 	var texts []string
 	pods := slices.DeleteFunc(b.All(), func(o Bearer) bool { return o == pod || slices.Contains(ended, o) })
 	if len(pods) >= maxPodsPerPin {
@@ -78,9 +76,9 @@ func (b *Block) SetBearers(addr netip.Addr, bearers Bearers) {
 	}
 }
 
-// pinForFirstPod pins an address that no pod has been answered with, and records pod as its only bearer. The
+// PinForFirstPod pins an address that no pod has been answered with, and records pod as its only bearer. The
 // collector can then remove the pin of an unfinished placement although the virtual machine has other pods.
-func (b *Block) pinForFirstPod(nodeUID string, addr netip.Addr, id Identity, pod Bearer) error {
+func (b *Block) PinForFirstPod(nodeUID string, addr netip.Addr, id Identity, pod Bearer) error {
 	err := b.Pin(nodeUID, addr, id)
 	if err == nil && pod.Name != "" && pod.UID != "" {
 		b.SetBearers(addr, BearersOf(pod))
@@ -88,85 +86,6 @@ func (b *Block) pinForFirstPod(nodeUID string, addr netip.Addr, id Identity, pod
 	return err
 }
 
-// recordBearers adds the pods of assigned entries to the pins of their identities. A full list stays as it is, until
-// [Lessee.Reaffirm] finds out which of its pods have ended.
-func (b *Block) recordBearers(journal []Entry) {
-	for _, e := range journal {
-		pin, _ := b.PinAt(e.Addr)
-		if e.State != Assigned || !pin.Identity.Same(e.Identity()) || !pin.needsRecordOfPod(e.podAsBearer()) {
-			continue
-		}
-		if bearers, err := pin.Bearers.withPod(e.podAsBearer(), nil); err == nil {
-			b.SetBearers(e.Addr, bearers)
-		}
-	}
-}
-
-// podAsBearer returns the entry's pod in the form in which a pin records it.
-func (e *Entry) podAsBearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
-
-func (r *Request) podAsBearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
-
-// needsRecordOfPod reports whether the pod still has to be recorded in the pin. A pod with an empty Name needs no
+// NeedsRecordOfPod reports whether the pod still has to be recorded in the pin. A pod with an empty Name needs no
 // record: it stands for a pod that the pin itself names, such as a StatefulSet's pod.
-func (p *Pin) needsRecordOfPod(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
-
-// prepareRecordingPodInPin returns a block change that adds pod to the pods recorded in the pin. Beforehand,
-// prepareRecordingPodInPin asks the API server which of the recorded pods have ended. The change removes those
-// pods only if this node leases the address, because no other node may remove them.
-func (l *Lessee) prepareRecordingPodInPin(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
-	if !pin.needsRecordOfPod(pod) {
-		return func(*Block) error { return nil }, nil
-	}
-	var ended []Bearer
-	for _, other := range pin.Bearers.All() {
-		at, err := l.cluster.PodAt(ctx, pin.Identity.Namespace, other.Name)
-		if err != nil && !errors.Is(err, ErrNotFound) {
-			return nil, fmt.Errorf("look %s/%s up: %w", pin.Identity.Namespace, other.Name, err)
-		}
-		if at.UID != other.UID || at.Finished {
-			ended = append(ended, other)
-		}
-	}
-	return func(b *Block) error {
-		now, _ := b.PinAt(pin.Addr)
-		var dropped []Bearer
-		if b.isLeasedTo(l.node.UID, pin.Addr) {
-			dropped = ended
-		}
-		bearers, err := now.Bearers.withPod(pod, dropped)
-		b.SetBearers(pin.Addr, bearers)
-		return err
-	}, nil
-}
-
-// TakeBack moves the lease of an entry's address back to this node, because the entry's pod still uses the
-// address. TakeBack finds the pin's owner in the journal entry. The SpiderEndpoint would not do, because it
-// shows the pod whose node leased the address last.
-func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
-	r := Request{Owner: e.Owner, Namespace: e.Namespace, Pod: e.Pod, Kind: e.Kind, Bearer: e.Bearer}
-	done, err := l.identities.lock(ctx, r.identity())
-	if err != nil {
-		return err
-	}
-	defer done()
-	if err := l.Ready(); err != nil {
-		return err
-	}
-	ok, err := l.obtainPinnedAddr(ctx, &r, &EndpointAddress{Addr: e.Addr, Detail: e.Detail})
-	if !ok {
-		return err
-	}
-	l.stock.unreserve(e.Addr)
-	l.expireCoolDowns()
-	return l.journal.flush()
-}
-
-// IsOnlyBearer reports whether the pin of the entry's address is known to record no pod but the entry's. No other
-// pod of the virtual machine uses the address then. IsOnlyBearer makes no request.
-func (l *Lessee) IsOnlyBearer(e *Entry) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	pin, _ := l.cache.pinAt(e.Addr)
-	return pin.Bearers == BearersOf(e.podAsBearer())
-}
+func (p *Pin) NeedsRecordOfPod(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }

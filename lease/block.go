@@ -73,6 +73,9 @@ func NewBlock(prefix netip.Prefix) (Block, error) {
 	return Block{prefix: prefix}, nil
 }
 
+// EmptyBlockOf returns the block that addr belongs to, without leases and pins.
+func EmptyBlockOf(addr netip.Addr) Block { return Block{prefix: BlockOf(addr)} }
+
 // Prefix returns the addresses the block covers.
 func (b *Block) Prefix() netip.Prefix { return b.prefix }
 
@@ -132,7 +135,8 @@ func (b *Block) LeasedTo(nodeUID string) Set {
 	return 0
 }
 
-func (b *Block) isLeasedTo(nodeUID string, addr netip.Addr) bool {
+// IsLeasedTo reports whether a node has the lease of addr.
+func (b *Block) IsLeasedTo(nodeUID string, addr netip.Addr) bool {
 	return b.LeasedTo(nodeUID).Has(Offset(addr))
 }
 
@@ -149,13 +153,13 @@ func (b *Block) Leased() Set {
 func (b *Block) Pinned() Set {
 	var s Set
 	for _, p := range b.Pins {
-		s |= setOf(p.Addr)
+		s |= SetOf(p.Addr)
 	}
 	return s
 }
 
 // Claimable returns the addresses that are neither leased nor pinned, which any node may claim.
-func (b *Block) Claimable() Set { return wholeBlock &^ b.Leased() &^ b.Pinned() }
+func (b *Block) Claimable() Set { return WholeBlock &^ b.Leased() &^ b.Pinned() }
 
 // Empty reports whether the block has neither leases nor pins.
 func (b *Block) Empty() bool { return len(b.Leases) == 0 && len(b.Pins) == 0 }
@@ -170,7 +174,8 @@ func (b *Block) PinAt(addr netip.Addr) (Pin, bool) {
 	return Pin{}, false
 }
 
-func (b *Block) isPinnedTo(addr netip.Addr, id Identity) bool {
+// IsPinnedTo reports whether addr has a pin of the identity.
+func (b *Block) IsPinnedTo(addr netip.Addr, id Identity) bool {
 	pin, ok := b.PinAt(addr)
 	return ok && pin.Identity.Same(id)
 }
@@ -201,7 +206,7 @@ func (b *Block) Equal(c *Block) bool {
 // Claim leases the claimable addresses among want to the node, and returns them.
 func (b *Block) Claim(node Node, want Set) Set {
 	got := want & b.Claimable()
-	b.addToLease(node, got)
+	b.AddToLease(node, got)
 	return got
 }
 
@@ -222,7 +227,7 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 	case pinned:
 		return b.TakeOver(node, addr, pod) == nil
 	}
-	b.addToLease(node, setOf(addr))
+	b.AddToLease(node, SetOf(addr))
 	return true
 }
 
@@ -230,17 +235,17 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 // addresses that the node does not lease. It also skips pinned addresses, unless the pin is for an individual
 // pod or an IPAMClaim.
 func (b *Block) Yield(nodeUID string, give Set) Set {
-	gone := give & b.yieldable(nodeUID)
-	b.removeFromLease(nodeUID, gone)
+	gone := give & b.Yieldable(nodeUID)
+	b.RemoveFromLease(nodeUID, gone)
 	return gone
 }
 
-// yieldable returns the addresses whose lease the node may end once its journal shows them as unused.
-func (b *Block) yieldable(nodeUID string) Set {
+// Yieldable returns the addresses whose lease the node may end once its journal shows them as unused.
+func (b *Block) Yieldable(nodeUID string) Set {
 	addrs := b.LeasedTo(nodeUID)
 	for _, p := range b.Pins {
-		if !p.Holder().isPodOrIPAMClaim() {
-			addrs &^= setOf(p.Addr)
+		if !p.Holder().IsPodOrIPAMClaim() {
+			addrs &^= SetOf(p.Addr)
 		}
 	}
 	return addrs
@@ -256,7 +261,7 @@ func (b *Block) Fence(nodeUID string, held map[netip.Addr]bool) Set {
 			gone &^= singleOffset(offset)
 		}
 	}
-	b.removeFromLease(nodeUID, gone)
+	b.RemoveFromLease(nodeUID, gone)
 	b.Pins = slices.DeleteFunc(b.Pins, func(p Pin) bool { return p.Holder().EndsWithLease() && gone.Has(Offset(p.Addr)) })
 	return gone
 }
@@ -272,7 +277,7 @@ var ErrNotLeased = errors.New("the address is not leased to this node")
 // [ErrNotPinned] if the address is pinned to another owner. If the pin exists already, Pin clears
 // [Pin.Releasing].
 func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
-	if !b.isLeasedTo(nodeUID, addr) {
+	if !b.IsLeasedTo(nodeUID, addr) {
 		return fmt.Errorf("pin %s for %s: %w", addr, id, ErrNotLeased)
 	}
 	if err := id.Validate(); err != nil {
@@ -324,13 +329,13 @@ func (b *Block) Drop(addr netip.Addr, id Identity) error {
 // TakeOver moves the lease of a pinned address to the given node, and clears [Pin.Releasing]. Any other node
 // loses its lease of the address. TakeOver fails with [ErrNotPinned] unless the address is pinned to id.
 func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
-	if !b.isPinnedTo(addr, id) {
+	if !b.IsPinnedTo(addr, id) {
 		return fmt.Errorf("take %s over for %s: %w", addr, id, ErrNotPinned)
 	}
 	if from, leased := b.LesseeOf(addr); leased {
-		b.removeFromLease(from.UID, setOf(addr))
+		b.RemoveFromLease(from.UID, SetOf(addr))
 	}
-	b.addToLease(node, setOf(addr))
+	b.AddToLease(node, SetOf(addr))
 	return b.Pin(node.UID, addr, id)
 }
 
@@ -367,8 +372,8 @@ func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 	return fmt.Errorf("unpin %s for %s: %w", addr, id, ErrNotPinned)
 }
 
-// addToLease adds addresses to a node's lease.
-func (b *Block) addToLease(node Node, addrs Set) {
+// AddToLease adds addresses to a node's lease.
+func (b *Block) AddToLease(node Node, addrs Set) {
 	if addrs == 0 {
 		return
 	}
@@ -382,8 +387,8 @@ func (b *Block) addToLease(node Node, addrs Set) {
 	slices.SortFunc(b.Leases, func(x, y Lease) int { return strings.Compare(x.Node.UID, y.Node.UID) })
 }
 
-// removeFromLease removes addresses from a node's lease.
-func (b *Block) removeFromLease(nodeUID string, addrs Set) {
+// RemoveFromLease removes addresses from a node's lease.
+func (b *Block) RemoveFromLease(nodeUID string, addrs Set) {
 	for i := range b.Leases {
 		if b.Leases[i].Node.UID == nodeUID {
 			b.Leases[i].Addrs &^= addrs
@@ -416,7 +421,7 @@ func (b *Block) Validate() error {
 		if pinned.Has(Offset(p.Addr)) {
 			return fmt.Errorf("block %s: %s is pinned twice", b.Name(), p.Addr)
 		}
-		pinned |= setOf(p.Addr)
+		pinned |= SetOf(p.Addr)
 	}
 	return nil
 }

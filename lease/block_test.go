@@ -290,7 +290,7 @@ func agree(t *testing.T, b *Block, want slowBlock, log []string) {
 		pinned |= singleOffset(o)
 	}
 	if !maps.Equal(got.lessee, want.lessee) || !maps.Equal(got.pin, want.pin) || b.Leased() != leased ||
-		b.Pinned() != pinned || b.Claimable() != wholeBlock&^leased&^pinned || b.Empty() != (leased|pinned == 0) {
+		b.Pinned() != pinned || b.Claimable() != WholeBlock&^leased&^pinned || b.Empty() != (leased|pinned == 0) {
 		t.Fatalf("the block is %v, want %v\n%s", b, want, strings.Join(log, "\n"))
 	}
 	for o := range Size {

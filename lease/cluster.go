@@ -2,11 +2,10 @@ package lease
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
+	"strings"
 )
 
 // These are the errors of a [Cluster]. Any other error from a write means that its outcome is unknown: the
@@ -32,7 +31,7 @@ var (
 type Cluster interface {
 	// Block returns a block by name, or [ErrNotFound].
 	Block(ctx context.Context, name string) (Block, error)
-	// Roomy lists the blocks with free addresses within the given address ranges ([RegionOf]). The list may
+	// Roomy lists the blocks with free addresses within the given address ranges ([lease.RegionOf]). The list may
 	// be stale or incomplete, so read a block before you lease addresses in it.
 	Roomy(ctx context.Context, regions []netip.Prefix) ([]Block, error)
 	// PutBlock writes a block. It fails with [ErrConflict], [ErrRefused], or an unknown outcome.
@@ -63,62 +62,22 @@ type PodAt struct {
 	Started bool
 }
 
-// Endpoint is the part of a SpiderEndpoint that this package needs. It maps the name of a pod or a virtual
-// machine to its addresses.
-type Endpoint struct {
-	Namespace string
-	Pod       string
-	// Version is the resourceVersion, empty for an endpoint that does not exist yet.
-	Version string
-	// PodUID and Node identify the pod that the endpoint was last written for.
-	PodUID string
-	Node   string
-	// Sticky is set if the endpoint outlives its pod. OwnerKind and OwnerName are the
-	// pod's top owner, for information only.
-	Sticky    bool
-	OwnerKind string
-	OwnerName string
-	// RetainedAfter names an owner of the pod, such as a StatefulSet, whose deletion does not release the
-	// addresses. It is empty if the addresses are released with the owner. Writes leave the field unchanged.
-	RetainedAfter string
-	// Refused lists the addresses that the endpoint has requested in vain. Writes leave the field unchanged.
-	Refused []netip.Addr
-	// Requested lists the addresses that were only requests when an agent read the endpoint. It is not stored.
-	Requested []netip.Addr
-	// EndsWith is the object whose deletion lets the SpiderEndpoint be garbage-collected, or the zero value
-	// if there is none.
-	EndsWith  Reference
-	Addresses []EndpointAddress
-}
-
-// Reference names an object of the cluster.
-type Reference struct {
-	APIVersion string `json:"apiVersion"`
-	Kind       string `json:"kind"`
-	Name       string `json:"name"`
-	UID        string `json:"uid"`
-}
-
-// EndpointAddress is one address of one interface.
-type EndpointAddress struct {
-	Interface string
-	Addr      netip.Addr
-	// Detail holds the pool, gateway and routes of the address, opaque to this package ([Entry.Detail]).
-	Detail json.RawMessage
-}
-
-// Has reports whether the endpoint names an address, on whichever interface.
-func (e *Endpoint) Has(addr netip.Addr) bool {
-	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Addr == addr })
-}
-
-// Of returns the addresses of one interface.
-func (e *Endpoint) Of(ifname string) []EndpointAddress {
-	var of []EndpointAddress
-	for _, a := range e.Addresses {
-		if a.Interface == ifname {
-			of = append(of, a)
-		}
+// Newer reports whether resourceVersion x of an object is later than y. The versions of one object are
+// growing decimal numbers: Kubernetes promises that since 1.35 (KEP-5504), and etcd and kine behaved so
+// before. The empty version stands for an object that does not exist yet, and is earlier than all others.
+func Newer(x, y string) bool {
+	if len(x) != len(y) {
+		return len(x) > len(y)
 	}
-	return of
+	return strings.Compare(x, y) > 0
+}
+
+// RegionOf returns the region of a block, an IPv4 /20 or an IPv6 /116. A [Cluster]
+// lists the blocks with free addresses by region.
+func RegionOf(block netip.Prefix) netip.Prefix {
+	region, err := block.Addr().Prefix(block.Addr().BitLen() - 12)
+	if err != nil {
+		return netip.Prefix{} // Only the zero Prefix has no region.
+	}
+	return region
 }

@@ -1,12 +1,13 @@
-// Package lease is the protocol by which the nodes of a cluster share pools of addresses. It decides which node
-// may assign an address, and records which pod has it.
+// Package lease has the records by which the nodes of a cluster share pools of addresses. They say which node may
+// assign an address, and for whom it is kept. Package lessee is a node's side of the protocol, and this page
+// describes both.
 //
 // A node leases addresses by a guarded write to a shared object. It then assigns them to its pods without asking
 // anyone, and records that on its own disk. An address that has to outlive its pod, as a StatefulSet's does, is
 // also pinned to the pod's name in the shared object, and its lease follows the pod from node to node.
 //
-// The package knows nothing of Kubernetes, CNI or files. It uses two interfaces, [Cluster] (an API server) and
-// [Disk]. What the product promises on top of the protocol, and the exceptions, are in docs/promises.md.
+// The protocol knows nothing of Kubernetes, CNI or files. It uses two interfaces, [Cluster] (an API server) and
+// [lessee.Disk]. What the product promises on top of the protocol, and the exceptions, are in docs/promises.md.
 //
 // # Words
 //
@@ -14,7 +15,7 @@
 //
 //   - A block ([Block]) is an aligned range of 16 addresses, and one object in the cluster. It holds leases and
 //     pins. Its name follows from its address and it belongs to no pool, so pools that overlap share it.
-//   - A lease is a node's right to assign some addresses of a block. That node is their lessee, and [Lessee] is
+//   - A lease is a node's right to assign some addresses of a block. That node is their lessee, and [lessee.Lessee] is
 //     its side of the protocol. A node claims leases, and yields them.
 //   - An identity ([Identity]) is a name that outlives its pods, such as that of a StatefulSet's pod or of a
 //     virtual machine. Its addresses are sticky. Giving it a new one is a placement.
@@ -28,11 +29,11 @@
 //
 // These belong to one node:
 //
-//   - The journal is the durable record of what the node has done with its leases, with an [Entry] for each
+//   - The journal is the durable record of what the node has done with its leases, with an [lessee.Entry] for each
 //     address that is not free.
 //   - A sandbox is a network namespace of a pod. The runtime asks for its addresses by an ADD, and releases them
 //     by a DEL. Either may come late, twice or never.
-//   - An owner ([Owner]) is one interface of one pod, identified by the pod's UID. It has one sandbox after
+//   - An owner ([lessee.Owner]) is one interface of one pod, identified by the pod's UID. It has one sandbox after
 //     another.
 //
 // Three more actors are in other packages. The collector removes the pins that no identity needs
@@ -61,7 +62,7 @@
 //
 // # An address on its node
 //
-// These are the states of a journal entry ([State]) for a stateless pod. Its ADD makes no request if the node has
+// These are the states of a journal entry ([lessee.State]) for a stateless pod. Its ADD makes no request if the node has
 // a free address, and no DEL makes any.
 //
 //	                   claim                 ADD
@@ -88,13 +89,13 @@
 //
 // The first pod of an identity gets a free address. Its node writes the journal, the pin and the endpoint, in
 // that order, and then answers. If the pod ends in between, the entry stays Placing, because the pin may or may
-// not exist. The next pod continues the placement, or [Lessee.Tidy] settles it.
+// not exist. The next pod continues the placement, or [lessee.Lessee.Tidy] settles it.
 //
 // A later pod's node reads the endpoint, and then the block. If it has the lease, it confirms the pin. Otherwise
-// it takes the lease over, without the old node or a controller. [Lessee.Prepare] does this ahead of the ADD. Each
+// it takes the lease over, without the old node or a controller. [lessee.Lessee.Prepare] does this ahead of the ADD. Each
 // IP family is decided by itself, and an ADD succeeds only with an address in each family that it asks for.
 //
-// [Phase] divides the states further.
+// [lessee.Phase] divides the states further.
 //
 // # Who writes what
 //
@@ -132,7 +133,7 @@
 // Unknown means taken. An error, an empty list or an old state is never evidence that an address is free. An
 // address is given up only by the node's own journal, or after a quorum read that began after the question arose.
 // Nor is an address free because no block names it: no node claims in a pool before its survey
-// ([Pool].Unsurveyed). What a tenant can write never frees an address that a pod uses (internal/ipam/holder).
+// ([lessee.Pool].Unsurveyed). What a tenant can write never frees an address that a pod uses (internal/ipam/holder).
 //
 // The journal is written first when taking, and the cluster first when releasing. After a crash in between, the
 // node finds the address in its journal, and finishes or undoes the step. In this table, D is a write to disk and
@@ -203,14 +204,14 @@
 // never fenced.
 //
 // The node does two things for its part. It makes no new assignment once it has not seen its Node object for half
-// the hold-down ([Lessee.Trust]). And before it is trusted again, it writes each of its blocks unchanged. The
+// the hold-down ([lessee.Lessee.Trust]). And before it is trusted again, it writes each of its blocks unchanged. The
 // fencer reads the block before the Node, so it either sees that the node is back, or fails with a conflict.
 //
 // # A disk that takes no writes
 //
 // A release needs no disk. It stays in memory until a write succeeds, and a crash before that is like a DEL that
 // never came. Each assignment writes all earlier changes with its own, so the node assigns nothing meanwhile, and
-// leases nothing for its pods ([Lessee.DiskError]).
+// leases nothing for its pods ([lessee.Lessee.DiskError]).
 //
 // It still yields, so that its pods' successors can start on other nodes. The disk then keeps an entry for an address
 // whose lease has ended, as after a fence. That is harmless under three conditions (yield.go):
@@ -222,13 +223,13 @@
 //
 // # Lost records
 //
-// If a journal is lost, the cluster is right. [Lessee.Start] gets the addresses that pods, endpoints and pins show
+// If a journal is lost, the cluster is right. [lessee.Lessee.Start] gets the addresses that pods, endpoints and pins show
 // to be in use. All other leased addresses are quarantined, and stay so while the caller finds them in a sandbox
-// ([Lessee.Search]).
+// ([lessee.Lessee.Search]).
 //
 // If etcd is restored from a snapshot, the journals are right: the objects have gone back in time, and the running
-// pods have not. The caller notices that, begins with a new [Lessee], which remembers no version, and replays its
-// journal ([Lessee.Restate]):
+// pods have not. The caller notices that, begins with a new [lessee.Lessee], which remembers no version, and replays its
+// journal ([lessee.Lessee.Restate]):
 //
 //   - Leases of addresses that the journal does not have end, because another node may have claimed them since.
 //   - The journal's addresses are leased again. If the restored state gives one to another node, that node ends
@@ -239,18 +240,12 @@
 // Until every node has had the time for this, no ADD is answered, and neither the collector nor the fencer runs.
 //
 // The journals are right, too, if a block is deleted by hand. Each node leases its addresses again
-// ([Lessee.Missing], [Lessee.Reaffirm]), unless another node's claim comes first.
+// ([lessee.Lessee.Missing], [lessee.Lessee.Reaffirm]), unless another node's claim comes first.
 //
 // # Reading order
 //
-// Begin with block.go (shared state), entry.go and phase.go (the node's state), cluster.go (what can fail) and
-// lessee.go (ADD and DEL). Then read pick.go and yield.go for leases, place.go, placenew.go and takeover.go for
-// identities, and tidy.go. Each other file adds one feature, such as static addresses (static.go), changed
-// networks (match.go) or a pod that gets its identity while it runs (adopt.go).
-//
-// These steps keep their state in parts. Each part has a file of its own that begins with its invariants and its
-// locking: journal.go, blockcache.go, blockstore.go, stock.go, claim.go, waitqueue.go, endpointcache.go and
-// identitylocks.go.
+// Begin with block.go and endpoint.go (shared state), and cluster.go (what can fail). All other files that this page
+// names are in package lessee, whose doc.go says where to go on.
 //
 // Package leasetest implements both interfaces, and can lose races, answers and unsynced writes. model/ checks the
 // protocol in every order of events in small clusters, and package agent/sim simulates whole ones.

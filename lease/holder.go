@@ -1,6 +1,9 @@
 package lease
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // HolderKind is the kind of a [Holder].
 type HolderKind uint8
@@ -57,7 +60,7 @@ const (
 	// KindForeign is stored for [HolderExternalHost]. The node that leases the address writes the pin, so
 	// that pods on other nodes learn of the address conflict.
 	KindForeign = "ForeignMachine"
-	// KindNode is stored for [HolderNode] ([Lessee.KeepOut]).
+	// KindNode is stored for [HolderNode] ([lessee.Lessee.KeepOut]).
 	KindNode = "Node"
 )
 
@@ -134,9 +137,9 @@ func (h Holder) EndsWithPod() bool { return h.Kind == HolderPod || h.Kind == Hol
 // EndsWithLease reports whether the holder's pin is removed when the lease of its address ends.
 func (h Holder) EndsWithLease() bool { return h.Kind == HolderExternalHost || h.Kind == HolderNode }
 
-// isPodOrIPAMClaim reports whether the pin is for an individual pod, several pods or an IPAMClaim. Such a pin
+// IsPodOrIPAMClaim reports whether the pin is for an individual pod, several pods or an IPAMClaim. Such a pin
 // keeps the address for a pod without tying it to a name that outlives the pod.
-func (h Holder) isPodOrIPAMClaim() bool { return h.EndsWithPod() || h.Kind == HolderIPAMClaim }
+func (h Holder) IsPodOrIPAMClaim() bool { return h.EndsWithPod() || h.Kind == HolderIPAMClaim }
 
 // Key returns "namespace/name", the key under which a cache stores the holder's pod and SpiderEndpoint.
 func (h Holder) Key() string { return h.Namespace + "/" + h.Name }
@@ -152,4 +155,19 @@ func (h Holder) String() string {
 		return "node " + h.Name
 	}
 	return "pod " + h.Key()
+}
+
+// Foreign is an external host that uses an address of a pool.
+type Foreign struct {
+	// MAC is the host's MAC address.
+	MAC string
+	// Interface is the pod interface on which the conflict was detected.
+	Interface string
+	// Until is when the address's cool-down ends, in whole seconds.
+	Until time.Time
+}
+
+// String describes the external host for an error message.
+func (f Foreign) String() string {
+	return fmt.Sprintf("an external host with MAC address %s (no pod gets it before %s)", f.MAC, f.Until.UTC().Format(time.RFC3339))
 }

@@ -2,11 +2,11 @@ package lease_test
 
 import (
 	"errors"
+	"net/netip"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/lease"
-	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
 func TestIdentityIsValidIfABlockCanStoreIt(t *testing.T) {
@@ -35,7 +35,7 @@ func TestIdentityIsValidIfABlockCanStoreIt(t *testing.T) {
 		if err := id.Validate(); (err == nil) != test.valid || errors.Is(err, lease.ErrInvalid) == test.valid {
 			t.Errorf("%s: %v, want valid: %t", name, err, test.valid)
 		}
-		b, err := lease.NewBlock(lease.BlockOf(addr("10.0.0.1")))
+		b, err := lease.NewBlock(lease.BlockOf(netip.MustParseAddr("10.0.0.1")))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,53 +55,4 @@ func TestOnlyAnIdentityThatLastsOwnsTheAddressesOfAllItsInterfaces(t *testing.T)
 			t.Errorf("%s is the same as another identity, or not as itself on another interface (want %t)", id, want)
 		}
 	}
-}
-
-func TestIdentityThatNoBlockCanStoreCostsNoAddress(t *testing.T) {
-	history(t, func(w *world) {
-		a := w.node("a")
-		r := w.member("web-0", a).request("sandbox", pool("p", 0, "10.0.0.1-10.0.0.1"))
-		r.Owner.Interface, r.PlaceAhead = "sixteen-letters!", true
-		w.costs(func() {
-			w.wantErr(a.Prepare(w.Context(), r), lease.ErrInvalid)
-			_, err := a.Acquire(w.Context(), r)
-			w.wantErr(err, lease.ErrInvalid)
-		})
-		if entries := a.Entries(); len(entries) > 0 {
-			t.Errorf("the journal has %v", entries)
-		}
-	})
-}
-
-func TestUpdateThatIsRefusedAsInvalidIsNotRepeated(t *testing.T) {
-	history(t, func(w *world) {
-		a := w.node("a")
-		p := pool("p", 4, "10.0.0.1-10.0.0.9")
-		a.add(w.pod("first", a), p)
-		w.fault = always("PutBlock", leasetest.Invalid)
-		w.costs(func() {
-			_, err := a.tryAdd(w.Context(), w.member("web-0", a), p)
-			w.wantErr(err, lease.ErrInvalid)
-		}, "Endpoint", "PutBlock")
-
-		w.fault = once("PutBlock", 1, leasetest.Refused) // as by overload
-		a.add(w.member("web-1", a), p)
-	})
-}
-
-// The pod has lost the owner that made it a virtual machine's.
-func TestAddressOfAMachineAnswersNoRequestOfItsPodUnderAnotherName(t *testing.T) {
-	history(t, func(w *world) {
-		a := w.node("a")
-		p := pool("p", 0, "10.0.0.0-10.0.0.15")
-		launcher := w.member("launcher", a)
-		launcher.machine = "vm"
-		kept := a.add(launcher, p)
-		a.del(kept)
-		launcher.machine, launcher.sticky = "", false
-		if got := a.add(launcher, p); got.addrs[0] == kept.addrs[0] {
-			w.Errorf("the pod got the machine's address %v", got.addrs)
-		}
-		a.wantState(kept.addrs[0], lease.Retained)
-	})
 }

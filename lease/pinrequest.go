@@ -65,8 +65,8 @@ func (r PinRequest) Outranks(pinned Holder) bool {
 	return false
 }
 
-// yieldsToUse reports whether a pin has to make way for the identity that uses its address.
-func (p *Pin) yieldsToUse() bool { return PinRequest{Rank: RankUsed}.Outranks(p.Holder()) }
+// YieldsToUse reports whether a pin has to make way for the identity that uses its address.
+func (p *Pin) YieldsToUse() bool { return PinRequest{Rank: RankUsed}.Outranks(p.Holder()) }
 
 // Waiting returns the owner to which an address is pinned while the identity waits for the address's lease to end.
 func (i Identity) Waiting() Identity {

@@ -11,14 +11,14 @@ import (
 // Its zero value is the empty set. A Set does not record which block it belongs to.
 type Set uint16
 
-// wholeBlock is the set of all addresses of a block.
-const wholeBlock Set = 1<<Size - 1
+// WholeBlock is the set of all addresses of a block.
+const WholeBlock Set = 1<<Size - 1
 
 // singleOffset returns the set that contains only the given offset.
 func singleOffset(offset int) Set { return 1 << offset }
 
-// setOf returns the set that contains only the given address of its block.
-func setOf(addr netip.Addr) Set { return singleOffset(Offset(addr)) }
+// SetOf returns the set that contains only the given address of its block.
+func SetOf(addr netip.Addr) Set { return singleOffset(Offset(addr)) }
 
 // Has reports whether the offset is in s.
 func (s Set) Has(offset int) bool { return s&singleOffset(offset) != 0 }

@@ -43,7 +43,7 @@ func TestSetAgreesWithItsBits(t *testing.T) {
 
 func TestOffsetsStopWithTheLoop(t *testing.T) {
 	n := 0
-	for range wholeBlock.Offsets() {
+	for range WholeBlock.Offsets() {
 		if n++; n == 3 {
 			break
 		}
@@ -55,7 +55,7 @@ func TestOffsetsStopWithTheLoop(t *testing.T) {
 
 func TestSetPrintsRanges(t *testing.T) {
 	for s, want := range map[Set]string{
-		0: "", 1: "0", 1 << 15: "15", wholeBlock: "0-15",
+		0: "", 1: "0", 1 << 15: "15", WholeBlock: "0-15",
 		0b11: "0-1", 0b1011: "0-1,3", 0b1000_0000_0111_0101: "0,2,4-6,15",
 	} {
 		if got := s.String(); got != want {

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Entry is a journal entry as the agent returns it at [cni.PathJournal].
 type Entry struct {
-	lease.Entry
+	lessee.Entry
 	// FreeAt is when the address can be assigned again, at the end of its cool-down.
 	FreeAt time.Time `json:"freeAt,omitzero"`
 }
@@ -39,7 +39,7 @@ func Metrics(ctx context.Context, socket string, out io.Writer) error {
 
 // Entries returns the journal entries of a lessee, the object that manages a node's leases. The result is
 // never nil, so that an empty journal is encoded as a JSON list.
-func Entries(l *lease.Lessee) []Entry {
+func Entries(l *lessee.Lessee) []Entry {
 	all := []Entry{}
 	for _, e := range l.Entries() {
 		all = append(all, Entry{Entry: e, FreeAt: l.FreeAt(&e)})
@@ -106,7 +106,7 @@ func formatPod(e *Entry) string {
 // formatAge returns how long the entry has been in its state, or "-" if that is unknown.
 func formatAge(e *Entry, now time.Time) string {
 	began := e.Since
-	if e.State == lease.Cooling {
+	if e.State == lessee.Cooling {
 		began = e.Began // During a cool-down, Since is computed from the cool-down's end, and is not its start.
 	}
 	if d := now.Sub(began).Round(time.Second); !began.IsZero() && d >= 0 {
@@ -120,7 +120,7 @@ func formatNoteColumn(e *Entry, now time.Time) string {
 	switch {
 	case e.InConflict():
 		return "in use outside the cluster" + formatRemainingCoolDown(e, now, ", ")
-	case e.State == lease.Cooling:
+	case e.State == lessee.Cooling:
 		return formatRemainingCoolDown(e, now, "")
 	case e.Prepared():
 		return "prepared for the pod's ADD"

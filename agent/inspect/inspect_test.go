@@ -14,19 +14,19 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // printed returns the lines of the table for a journal, each cell once, by way
 // of a socket. Some time has passed between the entries and the look at them.
-func printed(t *testing.T, passed time.Duration, entries ...lease.Entry) (lines []string) {
+func printed(t *testing.T, passed time.Duration, entries ...lessee.Entry) (lines []string) {
 	t.Helper()
 	disk := leasetest.NewDisk(nil).Open()
 	if err := disk.Write(entries, nil); err != nil {
 		t.Fatal(err)
 	}
-	l, err := lease.New(lease.Config{Disk: disk, Now: time.Now, CoolDown: 5 * time.Second})
+	l, err := lessee.New(lessee.Config{Disk: disk, Now: time.Now, CoolDown: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,28 +58,28 @@ func printed(t *testing.T, passed time.Duration, entries ...lease.Entry) (lines 
 
 func began() time.Time { return time.Date(2026, 12, 20, 5, 0, 0, 0, time.UTC) }
 
-func entry(state lease.State, since time.Time) lease.Entry {
-	return lease.Entry{
+func entry(state lessee.State, since time.Time) lessee.Entry {
+	return lessee.Entry{
 		Addr: netip.MustParseAddr("10.6.0.1"), State: state, Since: since, Namespace: "default", Pod: "web",
-		Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
+		Owner: lessee.Owner{PodUID: "u", Interface: "eth0"},
 	}
 }
 
 func TestAgeIsTheStatesAndNeverNegative(t *testing.T) {
-	long := entry(lease.Cooling, began().Add(10*time.Minute-5*time.Second))
+	long := entry(lessee.Cooling, began().Add(10*time.Minute-5*time.Second))
 	recorded := long
 	recorded.Began = began()
 	conflict := recorded
 	conflict.Owner.PodUID, conflict.Container = "", "c"
 	for name, test := range map[string]struct {
-		entry lease.Entry
+		entry lessee.Entry
 		want  string
 	}{
 		"a long rest":                        {recorded, "10.6.0.1|cooling|default/web|eth0|false|4s|-|free in 9m56s"},
 		"a long rest after an IP conflict":   {conflict, "10.6.0.1|cooling|default/web|eth0|false|4s|c|in use outside the cluster, free in 9m56s"},
 		"one whose beginning is not on disk": {long, "10.6.0.1|cooling|default/web|eth0|false|-|-|free in 9m56s"},
-		"a state that lasts":                 {entry(lease.Retained, began()), "10.6.0.1|retained|default/web|eth0|false|4s|-"},
-		"a clock that was set back":          {entry(lease.Retained, began().Add(time.Hour)), "10.6.0.1|retained|default/web|eth0|false|-|-"},
+		"a state that lasts":                 {entry(lessee.Retained, began()), "10.6.0.1|retained|default/web|eth0|false|4s|-"},
+		"a clock that was set back":          {entry(lessee.Retained, began().Add(time.Hour)), "10.6.0.1|retained|default/web|eth0|false|-|-"},
 	} {
 		if diff := cmp.Diff([]string{test.want}, printed(t, 4*time.Second, test.entry)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
@@ -88,10 +88,10 @@ func TestAgeIsTheStatesAndNeverNegative(t *testing.T) {
 }
 
 func TestPodOfAVirtualMachineIsShownAsItsPod(t *testing.T) {
-	e := entry(lease.Assigned, began())
+	e := entry(lessee.Assigned, began())
 	e.Container, e.Sticky, e.Kind, e.Pod, e.Bearer = "c", true, "VirtualMachineInstance", "db", "virt-launcher-db-x7k2p"
 	ahead := e // taken over before its pod is answered
-	ahead.Addr, ahead.State, ahead.Container, ahead.Bearer = ahead.Addr.Next(), lease.Retained, "", ""
+	ahead.Addr, ahead.State, ahead.Container, ahead.Bearer = ahead.Addr.Next(), lessee.Retained, "", ""
 	want := []string{
 		"10.6.0.1|assigned|default/virt-launcher-db-x7k2p|eth0|true|0s|c|VirtualMachineInstance db",
 		"10.6.0.2|retained|-|eth0|true|0s|-|VirtualMachineInstance db",

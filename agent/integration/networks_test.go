@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // networkPlays show that an address belongs to its network, and not to the name of an interface.
@@ -264,7 +265,7 @@ func (w *workload) upgrade(p *instance, inEntries bool) {
 		return apitest.Must[[]byte](w.T)(json.Marshal(fields))
 	}
 	p.on.end()
-	w.rewriteJournal(p.on, func(e *lease.Entry) {
+	w.rewriteJournal(p.on, func(e *lessee.Entry) {
 		if e.Detail = without(e.Detail); !inEntries {
 			e.Network = ""
 		}

@@ -32,6 +32,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // scenesAtOnce is how many scenes play at the same time, each on its own API server. They mostly wait for the periods
@@ -200,7 +201,7 @@ func (r *scene) start(n *sceneNode) {
 }
 
 // rewriteJournal changes each entry in the journal of an agent that has ended.
-func (r *scene) rewriteJournal(n *sceneNode, change func(*lease.Entry)) {
+func (r *scene) rewriteJournal(n *sceneNode, change func(*lessee.Entry)) {
 	r.Helper()
 	j, _, err := journal.Open(n.options.Journal, string(n.object.UID))
 	r.must(err)

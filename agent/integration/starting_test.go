@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // longInterface has one character more than the name of a link, and than a pin has room for.
@@ -62,10 +62,10 @@ func (r *scene) stuckJournal() {
 		r.ends(one, pod)
 		r.must(r.store.Kinds().Endpoints(r.tenant).DeleteCollection(r.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}))
 	}
-	r.rewriteJournal(one, func(e *lease.Entry) {
-		*e = lease.Entry{
-			Addr: e.Addr, State: lease.Placing, Since: time.Now().Add(-time.Hour), Sticky: true, Ahead: true, Detail: e.Detail,
-			Namespace: e.Namespace, Pod: e.Pod, Owner: lease.Owner{PodUID: e.Owner.PodUID, Interface: longInterface},
+	r.rewriteJournal(one, func(e *lessee.Entry) {
+		*e = lessee.Entry{
+			Addr: e.Addr, State: lessee.Placing, Since: time.Now().Add(-time.Hour), Sticky: true, Ahead: true, Detail: e.Detail,
+			Namespace: e.Namespace, Pod: e.Pod, Owner: lessee.Owner{PodUID: e.Owner.PodUID, Interface: longInterface},
 		}
 		if e.Pod == "db-0" {
 			e.Owner.PodUID = ""

@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // BenchmarkWrite measures what a pod start waits for: one entry, synced, or
-// the entries of many pods that start at once, which package lease brings together.
+// the entries of many pods that start at once, which package lessee brings together.
 func BenchmarkWrite(b *testing.B) {
 	for _, n := range []int{1, 50} {
 		b.Run(fmt.Sprintf("entries=%d", n), func(b *testing.B) {
@@ -18,7 +18,7 @@ func BenchmarkWrite(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer j.Close()
-			puts := make([]lease.Entry, n)
+			puts := make([]lessee.Entry, n)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				for k := range puts {

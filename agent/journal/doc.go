@@ -1,5 +1,5 @@
-// Package journal keeps a node's [lease.Entry] records in a bbolt file, the
-// real [lease.Disk].
+// Package journal keeps a node's [lessee.Entry] records in a bbolt file, the
+// real [lessee.Disk].
 //
 // The file has two buckets. "entries" has one record per address: the key is the address in 4 or 16 bytes
 // (netip.Addr.MarshalBinary), and the value is the entry as JSON. "meta" holds the format version of the

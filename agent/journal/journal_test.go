@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.etcd.io/bbolt"
 
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const nodeUID = "0f2c6b1e-0000-4000-8000-000000000001"
@@ -57,12 +57,12 @@ func closed(t *testing.T, j *Journal) {
 	}
 }
 
-func entry(i int) lease.Entry {
-	return lease.Entry{
+func entry(i int) lessee.Entry {
+	return lessee.Entry{
 		Addr:  netip.AddrFrom4([4]byte{192, 0, byte(i >> 8), byte(i)}),
-		State: lease.Assigned,
+		State: lessee.Assigned,
 		Since: time.Date(2026, 11, 23, 4, 5, 6, 0, time.UTC),
-		Owner: lease.Owner{PodUID: "52e6f2a0-0000-4000-8000-00000000000a", Interface: "eth0"},
+		Owner: lessee.Owner{PodUID: "52e6f2a0-0000-4000-8000-00000000000a", Interface: "eth0"},
 		Pod:   fmt.Sprintf("web-%d", i),
 	}
 }
@@ -71,7 +71,7 @@ func TestJournalIsADisk(t *testing.T) {
 	leasetest.DiskSuite(t, func(t *testing.T) leasetest.DiskSubject {
 		path := filepath.Join(t.TempDir(), "journal.db")
 		j, _ := opened(t, path, nodeUID)
-		return leasetest.DiskSubject{Disk: j, Restart: func() lease.Disk { return reopened(t, path) }}
+		return leasetest.DiskSubject{Disk: j, Restart: func() lessee.Disk { return reopened(t, path) }}
 	})
 }
 
@@ -81,7 +81,7 @@ func TestJournalIsFreshFromItsCreationUntilItIsComplete(t *testing.T) {
 	if !fresh || j.Notice() != nil {
 		t.Errorf("created: fresh %t, notice %v", fresh, j.Notice())
 	}
-	if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
+	if err := j.Write([]lessee.Entry{entry(1)}, nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, complete := range []bool{false, true, true} {
@@ -104,7 +104,7 @@ func TestJournalIsFreshFromItsCreationUntilItIsComplete(t *testing.T) {
 func TestJournalOfAnotherNodeUIDIsSetAside(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j, _ := opened(t, path, "another-uid")
-	if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
+	if err := j.Write([]lessee.Entry{entry(1)}, nil); err != nil {
 		t.Fatal(err)
 	}
 	closed(t, j)
@@ -176,7 +176,7 @@ func TestLockOutlivesAFileThatIsSetAside(t *testing.T) {
 	if _, _, err := openWithTimeout(path, nodeUID, 0); !errors.Is(err, ErrHeld) {
 		t.Errorf("error %v, want that it is held", err)
 	}
-	if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
+	if err := j.Write([]lessee.Entry{entry(1)}, nil); err != nil {
 		t.Fatal(err)
 	}
 	if all, err := reopened(t, path).Load(); err != nil || len(all) != 1 {
@@ -190,7 +190,7 @@ func filled(t *testing.T) []byte {
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j, _ := opened(t, path, nodeUID)
 	for i := range 40 {
-		var puts []lease.Entry
+		var puts []lessee.Entry
 		for k := range 16 {
 			puts = append(puts, entry(16*i+k))
 		}
@@ -241,7 +241,7 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 			if !strings.HasPrefix(setAsideErr.To, path+".corrupt-") {
 				t.Errorf("set aside as %s", setAsideErr.To)
 			}
-			if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
+			if err := j.Write([]lessee.Entry{entry(1)}, nil); err != nil {
 				t.Error(err)
 			}
 		})
@@ -322,7 +322,7 @@ func TestFileSystemErrorSetsNothingAside(t *testing.T) {
 func TestClosedJournalFails(t *testing.T) {
 	j, _ := opened(t, filepath.Join(t.TempDir(), "journal.db"), nodeUID)
 	closed(t, j)
-	if err := j.Write([]lease.Entry{entry(1)}, nil); err == nil {
+	if err := j.Write([]lessee.Entry{entry(1)}, nil); err == nil {
 		t.Error("a closed journal was written")
 	}
 	if _, err := j.Load(); err == nil {
@@ -334,10 +334,10 @@ func TestOneBadEntrySpoilsNoOtherWrite(t *testing.T) {
 	j, _ := opened(t, filepath.Join(t.TempDir(), "journal.db"), nodeUID)
 	bad := entry(2)
 	bad.Detail = []byte("{")
-	if err := j.Write([]lease.Entry{bad}, nil); err == nil {
+	if err := j.Write([]lessee.Entry{bad}, nil); err == nil {
 		t.Error("an entry with a detail that is no JSON was stored")
 	}
-	if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
+	if err := j.Write([]lessee.Entry{entry(1)}, nil); err != nil {
 		t.Error(err)
 	}
 	if all, err := j.Load(); err != nil || len(all) != 1 {
@@ -346,7 +346,7 @@ func TestOneBadEntrySpoilsNoOtherWrite(t *testing.T) {
 }
 
 func FuzzRecordDecodesToWhatItEncodes(f *testing.F) {
-	for _, e := range []lease.Entry{entry(1), {Addr: netip.MustParseAddr("2001:db8::1"), State: lease.Cooling}} {
+	for _, e := range []lessee.Entry{entry(1), {Addr: netip.MustParseAddr("2001:db8::1"), State: lessee.Cooling}} {
 		k, v, err := encodeEntry(e)
 		if err != nil {
 			f.Fatal(err)
@@ -378,7 +378,7 @@ func FuzzRecordDecodesToWhatItEncodes(f *testing.F) {
 
 // compact returns the entry with its detail in the one form that encoding
 // gives it.
-func compact(t *testing.T, e lease.Entry) lease.Entry {
+func compact(t *testing.T, e lessee.Entry) lessee.Entry {
 	t.Helper()
 	_, v, err := encodeEntry(e)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"hash/fnv"
 	"net/netip"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // formatVersion is the version of the record format. It has to be raised for a change that an older agent
@@ -21,7 +21,7 @@ func addrKey(addr netip.Addr) ([]byte, error) {
 	return addr.AsSlice(), nil
 }
 
-func encodeEntry(e lease.Entry) (k, v []byte, err error) {
+func encodeEntry(e lessee.Entry) (k, v []byte, err error) {
 	if k, err = addrKey(e.Addr); err != nil {
 		return nil, nil, err
 	}
@@ -32,20 +32,20 @@ func encodeEntry(e lease.Entry) (k, v []byte, err error) {
 }
 
 // decodeEntry returns the entry that a bbolt key and value store. It does not retain k and v.
-func decodeEntry(k, v []byte) (lease.Entry, error) {
+func decodeEntry(k, v []byte) (lessee.Entry, error) {
 	addr, ok := netip.AddrFromSlice(k)
 	if !ok {
-		return lease.Entry{}, fmt.Errorf("key %x is no address", k)
+		return lessee.Entry{}, fmt.Errorf("key %x is no address", k)
 	}
-	var e lease.Entry
+	var e lessee.Entry
 	if err := json.Unmarshal(v, &e); err != nil {
-		return lease.Entry{}, fmt.Errorf("record of %s: %w", addr, err)
+		return lessee.Entry{}, fmt.Errorf("record of %s: %w", addr, err)
 	}
 	if e.Addr != addr {
-		return lease.Entry{}, fmt.Errorf("record of %s speaks of %s", addr, e.Addr)
+		return lessee.Entry{}, fmt.Errorf("record of %s speaks of %s", addr, e.Addr)
 	}
 	if e.State == "" {
-		return lease.Entry{}, fmt.Errorf("record of %s: it has no state", addr)
+		return lessee.Entry{}, fmt.Errorf("record of %s: it has no state", addr)
 	}
 	return e, nil
 }

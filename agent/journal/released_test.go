@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// releasedEntry is lease.Entry as of commit d01710e. It never changes: an agent
+// releasedEntry is lessee.Entry as of commit d01710e. It never changes: an agent
 // of that release reads what agents write today.
 type releasedEntry struct {
 	Addr      netip.Addr      `json:"addr"`

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/testing/compat"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // handMade are records in the form of commit d01710e which its journals in
@@ -146,16 +147,16 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 	fault := leasetest.Fault{}
 	cluster := leasetest.NewCluster(func(leasetest.Call) leasetest.Fault { return fault })
 	now := time.Date(2026, 12, 20, 5, 0, 0, 0, time.UTC)
-	l := lessee(t, lease.Config{
+	l := newLessee(t, lessee.Config{
 		Node: lease.Node{Name: "a", UID: nodeUID}, Cluster: cluster, Disk: j, Now: func() time.Time { return now }, CoolDown: coolDown,
 	})
-	machine := acquired(t, l, lease.Request{
-		Owner: lease.Owner{PodUID: "u-1", Interface: "eth0"}, Container: "c-1", Namespace: "default", Network: "n",
+	machine := acquired(t, l, lessee.Request{
+		Owner: lessee.Owner{PodUID: "u-1", Interface: "eth0"}, Container: "c-1", Namespace: "default", Network: "n",
 		Pod: "db", Kind: "VirtualMachineInstance", Bearer: cluster.SetPod("default", "virt-launcher-db", "a", false), Sticky: true,
 	})
-	web := lease.Request{Owner: lease.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
+	web := lessee.Request{Owner: lessee.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
 	conflict := acquired(t, l, web)
-	if aside, err := l.SetAside(t.Context(), lease.Sandbox{Owner: web.Owner, Container: web.Container}, map[netip.Addr]string{conflict: ""}, quarantine); err != nil || !aside {
+	if aside, err := l.SetAside(t.Context(), lessee.Sandbox{Owner: web.Owner, Container: web.Container}, map[netip.Addr]string{conflict: ""}, quarantine); err != nil || !aside {
 		t.Fatalf("set aside: %t, %v", aside, err)
 	}
 	fault.Kind = leasetest.Lost
@@ -192,14 +193,14 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 	}
 }
 
-// lessee returns one that is ready for new assignments.
-func lessee(t *testing.T, c lease.Config) *lease.Lessee {
+// newLessee returns a lessee that is ready for new assignments.
+func newLessee(t *testing.T, c lessee.Config) *lessee.Lessee {
 	t.Helper()
-	l, err := lease.New(c)
+	l, err := lessee.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Start(lease.Leases{}, false, nil, 0); err != nil {
+	if err := l.Start(lessee.Leases{}, false, nil, 0); err != nil {
 		t.Fatal(err)
 	}
 	l.Trust(c.Now().Add(time.Hour))
@@ -207,7 +208,7 @@ func lessee(t *testing.T, c lease.Config) *lease.Lessee {
 }
 
 // acquired returns the address that a request gets, of three there are.
-func acquired(t *testing.T, l *lease.Lessee, r lease.Request) netip.Addr {
+func acquired(t *testing.T, l *lessee.Lessee, r lessee.Request) netip.Addr {
 	t.Helper()
 	var b netipx.IPSetBuilder
 	b.AddRange(netipx.MustParseIPRange("10.6.200.1-10.6.200.3"))
@@ -215,7 +216,7 @@ func acquired(t *testing.T, l *lease.Lessee, r lease.Request) netip.Addr {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Families = [][]lease.Pool{{{Name: "p", Ranges: ranges, Plenty: 3, Detail: func(netip.Addr) json.RawMessage {
+	r.Families = [][]lessee.Pool{{{Name: "p", Ranges: ranges, Plenty: 3, Detail: func(netip.Addr) json.RawMessage {
 		return json.RawMessage(`{"pool":"p"}`)
 	}}}}
 	got, err := l.Acquire(t.Context(), r)

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // smallDisk is the directory of a file system with one MiB.
@@ -60,7 +60,7 @@ func TestFullDiskFailsWritesUntilItHasRoom(t *testing.T) {
 	j, _ := opened(t, d.journal(), nodeUID)
 	d.must(j.Probe())
 	repair := d.fill()
-	var many []lease.Entry
+	var many []lessee.Entry
 	for i := range 100 {
 		many = append(many, entry(i))
 	}
@@ -82,7 +82,7 @@ func TestJournalOpensOnADiskThatTakesNoWrites(t *testing.T) {
 				d, kept := mountSmallDisk(t), 0
 				if owner != "" {
 					j, _ := opened(t, d.journal(), owner)
-					d.must(errors.Join(j.Write([]lease.Entry{entry(1), entry(2)}, nil), j.Complete(), j.Close()))
+					d.must(errors.Join(j.Write([]lessee.Entry{entry(1), entry(2)}, nil), j.Complete(), j.Close()))
 				}
 				if owner == nodeUID {
 					kept = 1
@@ -92,7 +92,7 @@ func TestJournalOpensOnADiskThatTakesNoWrites(t *testing.T) {
 				if d.wantEntries(j, 2*kept); fresh == (owner == nodeUID) {
 					t.Errorf("fresh: %t", fresh)
 				}
-				write := func() error { return j.Write([]lease.Entry{entry(3)}, []netip.Addr{entry(2).Addr}) }
+				write := func() error { return j.Write([]lessee.Entry{entry(3)}, []netip.Addr{entry(2).Addr}) }
 				if probed, written := j.Probe(), write(); !errors.Is(probed, fault) || !errors.Is(written, fault) {
 					t.Errorf("probe: %v, write: %v", probed, written)
 				}

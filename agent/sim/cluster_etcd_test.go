@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"github.com/holdfast-ipam/holdfast/agent"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -156,9 +157,9 @@ func (h *sim) isSound(then uint64) bool {
 	})
 	blocks := h.blocksByPrefix()
 	movedUnseen := func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
 			b := blocks[lease.BlockOf(e.Addr)]
-			return e.State == lease.Assigned && !e.Moved && !b.LeasedTo(n.uid(h)).Has(lease.Offset(e.Addr))
+			return e.State == lessee.Assigned && !e.Moved && !b.LeasedTo(n.uid(h)).Has(lease.Offset(e.Addr))
 		})
 	}
 	return h.wasRenewedSince(then) && hasSameStrangers && !slices.ContainsFunc(h.nodes, movedUnseen) && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
@@ -265,8 +266,8 @@ func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 			switch {
 			case !e.Sticky || at != (simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()}) || e.Moved && !isInUse:
 			case e.Addr == home.addr:
-				isKept = isKept || e.State == lease.Assigned || e.State == lease.Retained
-			case e.State == lease.Assigned && !staysInUse && !h.isOfEarlierPod(&e, home):
+				isKept = isKept || e.State == lessee.Assigned || e.State == lessee.Retained
+			case e.State == lessee.Assigned && !staysInUse && !h.isOfEarlierPod(&e, home):
 				return false
 			}
 		}
@@ -275,7 +276,7 @@ func (h *sim) isBorneOutByJournals(at simPlace, home simHome) (isKept bool) {
 }
 
 // isOfEarlierPod reports whether an entry is from an ADD of an earlier pod than the last one that had a home.
-func (h *sim) isOfEarlierPod(e *lease.Entry, home simHome) bool {
+func (h *sim) isOfEarlierPod(e *lessee.Entry, home simHome) bool {
 	its, last := h.every[e.Owner.PodUID], h.lastAnswers[home.addr].pod
 	return its != nil && last != nil && !e.SandboxUnknown() && its.number < last.number
 }
@@ -287,9 +288,9 @@ func (h *sim) isOverriddenByEarlierPod(at simPlace, home simHome) bool {
 		if p.back && p.restored && !p.optedOut && p.set == nil {
 			return true
 		}
-		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
-			isKept := e.State == lease.Retained || e.State == lease.Assigned // The DEL of its last sandbox may not have come.
-			return isKept && e.Owner == lease.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr
+		return p.back && p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lessee.Entry) bool {
+			isKept := e.State == lessee.Retained || e.State == lessee.Assigned // The DEL of its last sandbox may not have come.
+			return isKept && e.Owner == lessee.Owner{PodUID: p.uid, Interface: at.ifname} && e.Addr.Is4() == at.is4 && e.Addr != home.addr
 		})
 	})
 }
@@ -394,7 +395,7 @@ func TestScenarioOfRestores(t *testing.T) {
 			addr, snapshot := p.addresses()[0], h.api.Version()
 			h.pause(time.Minute)
 			entries := first.node.agent.Lessee.OfPod(first.uid)
-			h.expect(addr != earlier && len(entries) == 1 && entries[0].State == lease.Assigned, "two journals have an address as assigned")
+			h.expect(addr != earlier && len(entries) == 1 && entries[0].State == lessee.Assigned, "two journals have an address as assigned")
 			h.restoreEtcdTo(snapshot)
 			h.recover()
 			h.round()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // A runtime keeps a name for the network namespace of each sandbox, in a directory that is new
@@ -173,8 +173,8 @@ func (h *sim) deleteByForce() {
 // isSeenByItsAgent reports whether a pod runs, and the journal has its sandbox with the network namespace, and no other.
 func (h *sim) isSeenByItsAgent(p *simPod) bool {
 	return !p.finished && p.adding == nil && p.sandbox.whole(p) && p.sandbox.nodeUID == p.node.uid(h) &&
-		!slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
-			return e.Owner.PodUID == p.uid && (e.State != lease.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
+		!slices.ContainsFunc(p.node.disk.Entries(), func(e lessee.Entry) bool {
+			return e.Owner.PodUID == p.uid && (e.State != lessee.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
 		})
 }
 

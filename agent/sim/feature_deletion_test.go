@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // An administrator deletes the pool storage while pods use it, and may take that back. Another program may have a
@@ -131,8 +132,8 @@ func (h *sim) isUsedElsewhere(block netip.Prefix, n *simNode) bool {
 	return slices.ContainsFunc(h.names(), func(name string) bool {
 		p := h.pods[name]
 		for addr := block.Addr(); block.Contains(addr); addr = addr.Next() {
-			journaled := func(e lease.Entry) bool {
-				return e.Addr == addr && e.State == lease.Assigned && e.Owner.PodUID == p.uid
+			journaled := func(e lessee.Entry) bool {
+				return e.Addr == addr && e.State == lessee.Assigned && e.Owner.PodUID == p.uid
 			}
 			if p.uses(addr) && (p.node != n || !slices.ContainsFunc(n.disk.Entries(), journaled)) {
 				return true

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Each namespace has a Service that selects all its pods, and Services that publish their addresses by interface and by
@@ -144,7 +145,9 @@ func (h *sim) unconfirmedNames() []simName {
 func (h *sim) isAssigned(addr netip.Addr, uid string) bool {
 	p := h.every[uid]
 	return p != nil && p.uses(addr) || slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.Owner.PodUID == uid && e.State == lease.Assigned })
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
+			return e.Addr == addr && e.Owner.PodUID == uid && e.State == lessee.Assigned
+		})
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The pod of a StatefulSet or machine is deleted by force, and its successor gets the addresses while the old sandbox
@@ -101,9 +102,9 @@ func (h *sim) withdrawOn(n *simNode, a *simAgent, at nodenet.Attachment) error {
 // hasGoneOn reports whether another node has the lease of a sandbox's address, or its node has assigned it to a later pod.
 func (h *sim) hasGoneOn(l *simLeft, addr netip.Addr) bool {
 	n, b := l.pod.node, h.blocksByPrefix()[lease.BlockOf(addr)]
-	lessee, isLeased := b.LesseeOf(addr)
-	return isLeased && lessee.Name != n.name || slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
-		return e.Addr == addr && e.State == lease.Assigned && e.Owner.PodUID != l.pod.uid
+	node, isLeased := b.LesseeOf(addr)
+	return isLeased && node.Name != n.name || slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
+		return e.Addr == addr && e.State == lessee.Assigned && e.Owner.PodUID != l.pod.uid
 	})
 }
 

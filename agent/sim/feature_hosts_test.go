@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Hosts on the LAN use addresses of the pools, and fall silent. The plugins probe each answer, and report other holders.
@@ -179,7 +180,7 @@ func (h *sim) releaseUnusedHome(p *simPod, addr netip.Addr) {
 // mayNeed reports whether a pod may have to wait for an address: it is static or requested, is kept from an earlier pod
 // or attempt, or the other holder may be an earlier sandbox of the pod.
 func (h *sim) mayNeed(p *simPod, addr netip.Addr) bool {
-	isShared := slices.ContainsFunc(p.node.agent.Lessee.OfPod(p.uid), func(e lease.Entry) bool { return e.Addr == addr && len(e.Others) > 0 })
+	isShared := slices.ContainsFunc(p.node.agent.Lessee.OfPod(p.uid), func(e lessee.Entry) bool { return e.Addr == addr && len(e.Others) > 0 })
 	if isShared || len(p.static) > 0 || p.hostile() || p.restored || h.fromBackup[p.uid] {
 		return true
 	}
@@ -213,6 +214,6 @@ func (h *sim) noteKept(p *simPod) {
 // isQuarantined reports whether a pin is that of an external host, and the lessee has the address in quarantine.
 func (h *sim) isQuarantined(pin lease.Pin) bool {
 	return pin.Holder().Kind == lease.HolderExternalHost && slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.InConflict() })
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == pin.Addr && e.InConflict() })
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Machines have IPAMClaims, of which some name an address from the start, and some when the machine's pod exists. A
@@ -71,7 +72,7 @@ func (h *sim) awaitsFirstAddress(p *simPod) bool {
 	_, isCached := p.node.agent.pods.store.get(p.key())
 	_, hasEndpoint := h.storedEndpoint(p.namespace, p.identity())
 	return isCached && !hasEndpoint && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Pod == p.identity() })
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Pod == p.identity() })
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -303,7 +303,7 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 func (h *sim) notePinsWithoutRecords() {
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
-			isRecord := func(e lease.Entry) bool {
+			isRecord := func(e lessee.Entry) bool {
 				return e.Addr == pin.Addr && e.PoolKnown() && e.Sticky && pin.Identity.Same(e.Identity())
 			}
 			isInJournal := slices.ContainsFunc(h.nodes, func(n *simNode) bool { return slices.ContainsFunc(n.disk.Entries(), isRecord) })

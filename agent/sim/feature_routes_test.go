@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // In every second run, all pods are on the network that other nodes have routes to. The agents
@@ -51,7 +52,7 @@ func (h *sim) agreeOnRoutes() {
 		}
 		for _, e := range n.disk.Entries() {
 			b, o := blocks[lease.BlockOf(e.Addr)], lease.Offset(e.Addr)
-			if e.Network != h.routedNetwork() || e.State != lease.Assigned || !b.LeasedTo(n.agent.Node.UID).Has(o) {
+			if e.Network != h.routedNetwork() || e.State != lessee.Assigned || !b.LeasedTo(n.agent.Node.UID).Has(o) {
 				continue // it is in another network, the journal was lost, or the lease is another node's
 			}
 			if !ipblock.RoutedAddressesFromLabels(labels[b.Name()]).Has(o) || !ipblock.NextHopFromLabels(labels[b.Name()], n.agent.Node.UID).IsValid() {

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // This file has what must hold for automatic pools.
@@ -45,7 +46,7 @@ type simUse struct {
 
 // checkApplication fails if a pod has got a new address from a pool that is not meant for it.
 func (h *sim) checkApplication(p *simPod, s *simSandbox, addr netip.Addr) {
-	i := slices.IndexFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr })
+	i := slices.IndexFunc(p.node.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == addr })
 	if !h.plays.subnets || i < 0 {
 		return
 	}

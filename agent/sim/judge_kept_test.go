@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // An identity's home is the address that it was answered with, for as long as it has to get that address again.
@@ -239,7 +240,7 @@ func (h *sim) hasAnother(p *simPod, home simHome) bool {
 		return network == home.network.name && a.Addr != home.addr && a.Addr.Is4() == home.addr.Is4()
 	}
 	return slices.ContainsFunc(e.Addresses, isSecond) || slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
 			return e.Sticky && e.Pod == p.identity() && e.Network == home.network.name && e.Addr != home.addr && e.Addr.Is4() == home.addr.Is4()
 		})
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"github.com/holdfast-ipam/holdfast/agent"
 	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 	"maps"
 	"net/netip"
 	"slices"
@@ -30,7 +31,7 @@ func (h *sim) forgetTakenRequests() {
 	maps.DeleteFunc(h.requested, func(_ simPlace, want simHome) bool { return h.allows(requestOutsidePools, h.touched.addrs[want.addr]) })
 	maps.DeleteFunc(h.requested, func(at simPlace, want simHome) bool {
 		inJournal := func(n *simNode) bool {
-			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == want.addr && e.Pod != at.identity })
+			return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == want.addr && e.Pod != at.identity })
 		}
 		inEndpoint := func(e lease.Endpoint) bool { return e.Has(want.addr) && e.Pod != at.identity }
 		pin := h.pinAt(want.addr)
@@ -62,8 +63,8 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 // hasRecoveredItsCopiedAddress reports whether a StatefulSet's pod from a backup has got an address without a pin, after
 // a lost journal.
 func (h *sim) hasRecoveredItsCopiedAddress(p *simPod) bool {
-	return p.sticky() && h.fromBackup[p.uid] && h.touched.journals[p.node] && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
-		return e.Owner.PodUID == p.uid && e.Adoptable() && slices.Contains(e.Sandboxes(), lease.UnknownSandbox)
+	return p.sticky() && h.fromBackup[p.uid] && h.touched.journals[p.node] && slices.ContainsFunc(p.node.disk.Entries(), func(e lessee.Entry) bool {
+		return e.Owner.PodUID == p.uid && e.Adoptable() && slices.Contains(e.Sandboxes(), lessee.UnknownSandbox)
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // simEvent is a sandbox that took or left an address, for the check of
@@ -129,8 +130,8 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	p.adopted = p.adopted || h.allows(pinnedAfterLostJournal, h.hasRecoveredItsCopiedAddress(p))
 	for _, addr := range addrs {
 		h.history = append(h.history, simEvent{addr, s.container, p.holder(), true, begun, h.steps})
-		stored := slices.ContainsFunc(p.node.disk.Entries(), func(d lease.Entry) bool {
-			return d.Addr == addr && d.State == lease.Assigned && (d.Owner == lease.Owner{PodUID: p.uid, Interface: ifname} || h.hasOvertaken(d.Owner.PodUID, p))
+		stored := slices.ContainsFunc(p.node.disk.Entries(), func(d lessee.Entry) bool {
+			return d.Addr == addr && d.State == lessee.Assigned && (d.Owner == lessee.Owner{PodUID: p.uid, Interface: ifname} || h.hasOvertaken(d.Owner.PodUID, p))
 		})
 		if !stored {
 			h.fail("%s was answered with %s, which is not on disk", s.container, addr)
@@ -205,8 +206,8 @@ func (h *sim) noteRewrittenEndpoints() {
 func (h *sim) untoldAndUnknown(pin lease.Pin) bool {
 	_, deleted := h.untold[pin.Identity.Pod]
 	return deleted && slices.ContainsFunc(h.nodes, func(n *simNode) bool {
-		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
-			return e.Addr == pin.Addr && e.Container == lease.UnknownSandbox && e.Detail == nil
+		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
+			return e.Addr == pin.Addr && e.Container == lessee.UnknownSandbox && e.Detail == nil
 		})
 	})
 }
@@ -341,13 +342,13 @@ func (h *sim) agree() {
 		for _, e := range n.disk.Entries() {
 			p, b := holders[e.Addr], blocks[lease.BlockOf(e.Addr)]
 			at, _ := b.LesseeOf(e.Addr)
-			if p == nil || e.State == lease.Assigned && e.Owner.PodUID == p.uid || n.agent == nil || at != n.agent.Node {
+			if p == nil || e.State == lessee.Assigned && e.Owner.PodUID == p.uid || n.agent == nil || at != n.agent.Node {
 				continue
 			}
 			// A take-over for an earlier pod of the name may have landed late: the
 			// pin keeps the address, and the next ADD takes it back. For a pod from
 			// another IPAM it may have been prepared for an ADD that never comes.
-			if late := e.State == lease.Retained && e.Pod == p.identity() && (n != p.node || p.sandbox.container == "old"); !late {
+			if late := e.State == lessee.Retained && e.Pod == p.identity() && (n != p.node || p.sandbox.container == "old"); !late {
 				h.fail("%s is used by the pod %s, and the journal of %s says %s of %s", e.Addr, p.uid, n.name, e.State, e.Owner.PodUID)
 			}
 		}
@@ -509,9 +510,9 @@ func (h *sim) settle() {
 // of a NIC, and the wait for a leaked address begins only when the agent hears of the deletion.
 func (h *sim) awaitLeakTimers() {
 	for _, n := range h.nodes {
-		if slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+		if slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool {
 			p := h.every[e.Owner.PodUID]
-			return e.State == lease.Placing && len(e.Sandboxes()) > 0 && p != nil && h.pods[p.name] != p
+			return e.State == lessee.Placing && len(e.Sandboxes()) > 0 && p != nil && h.pods[p.name] != p
 		}) {
 			h.allOf(n)
 			h.pause(2 * time.Minute)

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // hungry fails unless an interface of a pod that waits cannot have an address. The interfaces of a pod may need
@@ -100,7 +101,7 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 	}
 	for _, n := range h.nodes {
 		for _, e := range n.disk.Entries() {
-			if e.Sticky && e.State == lease.Retained {
+			if e.Sticky && e.State == lessee.Retained {
 				used[e.Addr] = used[e.Addr] || keeps(e.Addr, e.Identity())
 			} else {
 				used[e.Addr] = used[e.Addr] || e.Pod != p.identity() || !h.isStaticAddressOf(p, e.Addr)

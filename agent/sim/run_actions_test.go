@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // simAction is something that may happen.
@@ -420,7 +421,7 @@ func (h *sim) deleteEndpoint() {
 		known -= p.families(ifname)
 	}
 	for _, e := range p.node.disk.Entries() {
-		if e.State == lease.Assigned && e.Owner.PodUID == p.uid && e.Detail != nil {
+		if e.State == lessee.Assigned && e.Owner.PodUID == p.uid && e.Detail != nil {
 			known++
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func (h *sim) diskActions() []simAction {
@@ -136,7 +136,7 @@ func TestScenarioOfAFullDisk(t *testing.T) {
 			h.recover()
 			h.agents()
 			h.lookAfterPods()
-			h.expect(!slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.InUse() }), "the earlier node does not assign the address")
+			h.expect(!slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == addr && e.InUse() }), "the earlier node does not assign the address")
 			h.endPod(h.pods[p.name])
 			h.settle()
 		}},
@@ -154,7 +154,7 @@ func TestScenarioOfADelThatABootHasLost(t *testing.T) {
 			h.dels, n.off = nil, false
 			h.agents()
 			end(h, p)
-			h.expect(!slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.InUse() }), "the address is released without a wait")
+			h.expect(!slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.InUse() }), "the address is released without a wait")
 		}}
 	}
 	playScenarios(t, map[string]simScenario{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // These scenarios keep what seeds have found about lost journals.
@@ -51,7 +52,7 @@ func TestScenarioOfLostJournals(t *testing.T) {
 			h.scale(h.sets[0], 0, 0)
 			h.deletePod(p)
 			h.inTurn(h.round, h.round)
-			h.expect(slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Cooling }), "the address is released, and still leased")
+			h.expect(slices.ContainsFunc(p.node.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == addr && e.State == lessee.Cooling }), "the address is released, and still leased")
 			h.restoreEtcdTo(snapshot)
 			h.sets[0].template = simTemplate{simFirst: simStorage()}
 			next := h.deletePod(h.pods[p.name])
@@ -181,7 +182,7 @@ func TestScenarioOfCopiedNetworkStatusOnAReplacedNode(t *testing.T) {
 }
 
 func (n *simNode) hasAssigned(addr netip.Addr) bool {
-	return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == addr && e.State == lease.Assigned })
+	return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == addr && e.State == lessee.Assigned })
 }
 
 // restartWithItsAddressExcluded starts a pod, loses its node's journal, and starts it again. It returns the first sandbox.

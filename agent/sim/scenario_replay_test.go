@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // In these scenarios two journals have different addresses for one interface when etcd is restored. Agents replay
@@ -87,8 +87,8 @@ func TestScenarioOfRivalJournals(t *testing.T) {
 				h.putPool("next", simNet().subnet, "10.0.1.1")
 				snapshot, latest := script(h, nodes[0], nodes[1])
 				h.pause(time.Minute) // The Lease is renewed, so that the agents notice the restore.
-				isRival := func(e lease.Entry) bool {
-					return e.Sticky && e.Addr != latest && (e.State == lease.Retained || e.State == lease.Assigned)
+				isRival := func(e lessee.Entry) bool {
+					return e.Sticky && e.Addr != latest && (e.State == lessee.Retained || e.State == lessee.Assigned)
 				}
 				h.expect(slices.ContainsFunc(h.nodeNamed(nodes[0]).disk.Entries(), isRival), "the earlier node has another address")
 				h.restoreEtcdTo(snapshot)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Each fault that a seed has found is kept here, because one added request gives that seed another history.
@@ -142,7 +143,7 @@ func TestScenario(t *testing.T) {
 			h.round()
 			h.finishPod(p)
 			h.left = append(h.left, &simLeft{pod: p, sandbox: sandbox, forced: true})
-			isAssigned := func(e lease.Entry) bool { return e.State == lease.Assigned && e.Owner.PodUID == p.uid }
+			isAssigned := func(e lessee.Entry) bool { return e.State == lessee.Assigned && e.Owner.PodUID == p.uid }
 			h.finishCoolDowns()
 			h.expect(slices.ContainsFunc(p.node.disk.Entries(), isAssigned), "the address stays while the sandbox has it")
 			h.left = nil

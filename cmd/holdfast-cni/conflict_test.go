@@ -36,7 +36,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // cluster is a node with the real agent, conflict detection on, and a real API
@@ -320,14 +320,14 @@ func says(t *testing.T, got types.Error, words ...string) {
 }
 
 // journal returns the agent's journal entries for a range of addresses.
-func (c *cluster) journal(t *testing.T, in string) (entries []lease.Entry) {
+func (c *cluster) journal(t *testing.T, in string) (entries []lessee.Entry) {
 	t.Helper()
 	status, body := c.ask(t, http.MethodGet, cni.PathJournal, "")
-	var all []lease.Entry
+	var all []lessee.Entry
 	if err := json.Unmarshal(body, &all); err != nil || status != http.StatusOK {
 		t.Fatalf("%d %s, %v", status, body, err)
 	}
-	return slices.DeleteFunc(all, func(e lease.Entry) bool { return !netip.MustParsePrefix(in).Contains(e.Addr) })
+	return slices.DeleteFunc(all, func(e lessee.Entry) bool { return !netip.MustParsePrefix(in).Contains(e.Addr) })
 }
 
 // ask sends a request to the agent's socket.
@@ -373,7 +373,7 @@ func statelessMoves(t *testing.T, c *cluster) {
 	}
 	aside := map[string]bool{}
 	for _, e := range append(c.journal(t, "10.20.0.0/16"), c.journal(t, "fd20::/64")...) {
-		if e.State == lease.Cooling && time.Until(e.Since) > 9*time.Minute {
+		if e.State == lessee.Cooling && time.Until(e.Since) > 9*time.Minute {
 			aside[e.Addr.String()] = true
 		}
 	}
@@ -428,7 +428,7 @@ func statefulSetStays(t *testing.T, c *cluster) {
 		says(t, p.fail(t), "10.21.0.1 is used by "+mac.String(), "the pod needs this address")
 	}
 	entries := c.journal(t, "10.21.0.0/16")
-	if len(entries) != 1 || entries[0].State != lease.Retained || entries[0].Addr != netip.MustParseAddr("10.21.0.1") {
+	if len(entries) != 1 || entries[0].State != lessee.Retained || entries[0].Addr != netip.MustParseAddr("10.21.0.1") {
 		t.Errorf("the journal says %+v, want the pod's address retained and no other", entries)
 	}
 	apitest.Eventually(t, func() string {
@@ -512,7 +512,7 @@ func noGateway(t *testing.T, c *cluster) {
 		says(t, cniError(t, p.call(t, "ADD")), "gateway 10.24.0.254 of pool routed does not answer")
 	}
 	before := c.journal(t, "10.24.0.0/16")
-	if len(before) != 2 || before[0].State != lease.Assigned || before[1].State != lease.Assigned {
+	if len(before) != 2 || before[0].State != lessee.Assigned || before[1].State != lessee.Assigned {
 		t.Errorf("the journal has %+v, want both pods' addresses and nothing set aside", before)
 	}
 	lan.Host(t, prefixes("10.24.0.254/16")...)
@@ -603,7 +603,7 @@ func badReports(t *testing.T, c *cluster) {
 		"a MAC address that lies": report(p.sandbox(), "eth0", fmt.Sprintf(`[{"address":%q,"mac":"somebody"}]`, mine)),
 		"no sandbox":              report("", "eth0", conflict(mine)),
 		"an unknown sandbox":      report("unknown", "eth0", conflict(mine)),
-		"the journal's unknown":   report(lease.UnknownSandbox, "eth0", conflict(mine)),
+		"the journal's unknown":   report(lessee.UnknownSandbox, "eth0", conflict(mine)),
 		"another pod's sandbox":   report(other.sandbox(), "eth0", conflict(mine)),
 		"another interface":       report(p.sandbox(), "net1", conflict(mine)),
 		"another pod's address":   report(p.sandbox(), "eth0", conflict(others)),

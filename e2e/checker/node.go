@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // witness is a script that runs on a node. It prints one JSON object a line for
@@ -54,7 +54,7 @@ type testimony struct {
 	Sandbox *struct {
 		ID, Path, Namespace, Pod, UID string
 	}
-	Journal *[]lease.Entry
+	Journal *[]lessee.Entry
 }
 
 // link is an interface in the output of `ip -j addr`.
@@ -100,7 +100,7 @@ func hear(n *audit.Host, text string) error {
 				ns.Sandbox, ns.Namespace, ns.Pod, ns.PodUID = t.Sandbox.ID, t.Sandbox.Namespace, t.Sandbox.Pod, t.Sandbox.UID
 			}
 		case t.Journal != nil:
-			n.Journal = append([]lease.Entry{}, *t.Journal...)
+			n.Journal = append([]lessee.Entry{}, *t.Journal...)
 		}
 	}
 }

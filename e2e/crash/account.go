@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -96,9 +96,9 @@ func (w *world) disagreements(ctx context.Context) []string {
 	for _, n := range s.Hosts {
 		for _, e := range n.Journal {
 			switch {
-			case e.State == lease.Cooling, e.State == lease.Yielding, e.State == lease.Placing:
+			case e.State == lessee.Cooling, e.State == lessee.Yielding, e.State == lessee.Placing:
 				wrong = append(wrong, fmt.Sprintf("%s is %s on %s", e.Addr, e.State, n.Name))
-			case e.State == lease.Retained && !w.ledger.isWanted(e.Identity()):
+			case e.State == lessee.Retained && !w.ledger.isWanted(e.Identity()):
 				wrong = append(wrong, fmt.Sprintf("%s is retained on %s for %s, which no StatefulSet wants", e.Addr, n.Name, e.Identity()))
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // audit checks running sandboxes during the faults: the node's journal must record the sandbox, and the block
@@ -31,14 +31,14 @@ func (w *world) audit(ctx context.Context) {
 }
 
 // journalOf requests the journal of the node's agent.
-func (n *node) journalOf(ctx context.Context) ([]lease.Entry, error) {
+func (n *node) journalOf(ctx context.Context) ([]lessee.Entry, error) {
 	ctx, cancel := context.WithTimeout(ctx, delLimit)
 	defer cancel()
 	var text bytes.Buffer
 	if err := inspect.Journal(ctx, n.socket(), true, time.Now(), &text); err != nil {
 		return nil, err
 	}
-	entries := []lease.Entry{}
+	entries := []lessee.Entry{}
 	return entries, json.Unmarshal(text.Bytes(), &entries)
 }
 
@@ -62,13 +62,13 @@ func (w *world) auditJournal(ctx context.Context, n *node) {
 
 // hasAssigned returns an empty string if the journal assigns the address to the
 // sandbox. Otherwise it returns the journal's record of the address.
-func hasAssigned(s *sandbox, addr netip.Addr, entries []lease.Entry) string {
-	i := slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr == addr })
+func hasAssigned(s *sandbox, addr netip.Addr, entries []lessee.Entry) string {
+	i := slices.IndexFunc(entries, func(e lessee.Entry) bool { return e.Addr == addr })
 	if i < 0 {
 		return "has no entry"
 	}
 	e := entries[i]
-	if e.State == lease.Assigned && e.Owner.PodUID == s.pod.uid && e.Container == s.container {
+	if e.State == lessee.Assigned && e.Owner.PodUID == s.pod.uid && e.Container == s.container {
 		return ""
 	}
 	return fmt.Sprintf("has %s for pod %s, container %s", e.State, e.Owner.PodUID, e.Container)

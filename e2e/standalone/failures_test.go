@@ -18,13 +18,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // entries asks the agent for its journal.
-func (n *node) entries(t *testing.T) []lease.Entry {
+func (n *node) entries(t *testing.T) []lessee.Entry {
 	t.Helper()
-	var entries []lease.Entry
+	var entries []lessee.Entry
 	response := n.raw(t, http.MethodGet, cni.PathJournal, "")
 	defer response.Body.Close()
 	if err := json.NewDecoder(response.Body).Decode(&entries); err != nil {
@@ -60,7 +60,7 @@ func (n *node) addressesInUse(t *testing.T) int {
 	t.Helper()
 	used := 0
 	for _, e := range n.entries(t) {
-		if e.State == lease.Assigned || e.State == lease.Placing {
+		if e.State == lessee.Assigned || e.State == lessee.Placing {
 			used++
 		}
 	}
@@ -249,7 +249,7 @@ func TestRuntimesGCGivesBackWhatNoAttachmentHolds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	assigned := slices.DeleteFunc(n.entries(t), func(e lease.Entry) bool { return e.State != lease.Assigned })
+	assigned := slices.DeleteFunc(n.entries(t), func(e lessee.Entry) bool { return e.State != lessee.Assigned })
 	if len(assigned) != 1 || !strings.HasPrefix(kept, assigned[0].Addr.String()+"/") {
 		t.Errorf("assigned are %v, want %s only", assigned, kept)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Candidates is the part of a feature in one CNI ADD. It embeds [NoCandidates], and implements what it needs.
@@ -27,7 +28,7 @@ type Candidates interface {
 	// Drop gives up the candidate to which a failure is due, and reports whether it has. Another round then follows.
 	Drop(failure error) bool
 	// Report gets the outcome of the ADD.
-	Report(entries []lease.Entry, err error)
+	Report(entries []lessee.Entry, err error)
 }
 
 // NoCandidates is the [Candidates] that does nothing.
@@ -38,14 +39,14 @@ func (NoCandidates) Narrow()                            {}
 func (NoCandidates) Choose(context.Context) error       { return nil }
 func (NoCandidates) MakeRoom(context.Context, []string) {}
 func (NoCandidates) Drop(error) bool                    { return false }
-func (NoCandidates) Report([]lease.Entry, error)        {}
+func (NoCandidates) Report([]lessee.Entry, error)       {}
 
 // Addition is a CNI ADD for an interface that the journal cannot answer.
 type Addition struct {
 	CNI *cni.AddRequest
 	Pod *selection.Pod
 	// Bare is the request without pools and addresses, and Given is the input of the selection before any round.
-	Bare  lease.Request
+	Bare  lessee.Request
 	Given selection.Input
 	// Static is empty if an annotation is invalid, which the selection reports.
 	Static []selection.StaticAddress
@@ -56,7 +57,7 @@ type Addition struct {
 	In       selection.Input
 	Selected selection.SelectedPools
 	PoolsErr error
-	Request  lease.Request
+	Request  lessee.Request
 
 	// Kept has each kept address that the lessee has offered, with the reason if the interface loses it.
 	Kept map[netip.Addr]string

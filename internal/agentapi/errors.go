@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // ErrRetrySoon marks an error that clears within seconds, so the plugin retries the request.
@@ -35,7 +36,7 @@ func InvalidConfigError(err error) error {
 // status it returns the error to the runtime.
 func HTTPStatus(err error, e *cni.Error) int {
 	switch {
-	case errors.Is(err, lease.ErrNotStarted), errors.Is(err, ErrRetrySoon), errors.Is(err, ErrStopping):
+	case errors.Is(err, lessee.ErrNotStarted), errors.Is(err, ErrRetrySoon), errors.Is(err, ErrStopping):
 		return http.StatusServiceUnavailable
 	case e.Code == uint(cnitypes.ErrTryAgainLater):
 		return http.StatusInternalServerError
@@ -44,6 +45,6 @@ func HTTPStatus(err error, e *cni.Error) int {
 }
 
 // IsOnlyLeased reports whether nothing but another node's lease keeps an address from a pod.
-func IsOnlyLeased(taken *lease.TakenError) bool {
+func IsOnlyLeased(taken *lessee.TakenError) bool {
 	return taken.Holder == lease.Identity{} && !taken.Entry.Addr.IsValid() && taken.Node != lease.Node{}
 }

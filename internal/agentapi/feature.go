@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Features are the optional features of an agent.
@@ -34,7 +35,7 @@ type Feature interface {
 	// fields Bare and Given. An error fails the ADD.
 	Candidates(context.Context, *Addition) (Candidates, error)
 	// Amend may change the result of an ADD of a known pod, before the plugin gets it.
-	Amend(context.Context, *cni.AddRequest, *selection.Pod, []lease.Entry, *cni.AddResult) error
+	Amend(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry, *cni.AddResult) error
 }
 
 // Loop is work that runs until ctx ends. An error ends the agent.
@@ -48,7 +49,7 @@ func (NoFeature) Watch() error                                              { re
 func (NoFeature) Loops() []Loop                                             { return nil }
 func (NoFeature) Resync()                                                   {}
 func (NoFeature) Candidates(context.Context, *Addition) (Candidates, error) { return nil, nil }
-func (NoFeature) Amend(context.Context, *cni.AddRequest, *selection.Pod, []lease.Entry, *cni.AddResult) error {
+func (NoFeature) Amend(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry, *cni.AddResult) error {
 	return nil
 }
 
@@ -58,7 +59,7 @@ type Parts struct {
 	Config *daemon.Config
 	// Node is the name and UID under which Lessee leases.
 	Node   lease.Node
-	Lessee *lease.Lessee
+	Lessee *lessee.Lessee
 
 	Pods    *Pods
 	OwnNode *OwnNode

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -148,13 +148,13 @@ func (p *Pods) IsLive(want cni.Pod) bool {
 }
 
 // HasLivePod reports whether the pod of a journal entry is in the cache and has not finished.
-func (p *Pods) HasLivePod(e *lease.Entry) bool {
+func (p *Pods) HasLivePod(e *lessee.Entry) bool {
 	pod, ok := p.Cached(e.Namespace, e.PodName())
 	return ok && identity.RuntimePodUID(pod) == e.Owner.PodUID && !cluster.AllContainersFinished(pod)
 }
 
 // FetchPodOfEntry gets the pod of a journal entry with a quorum read. It returns nil if the pod does not exist.
-func (p *Pods) FetchPodOfEntry(ctx context.Context, e lease.Entry) (*corev1.Pod, error) {
+func (p *Pods) FetchPodOfEntry(ctx context.Context, e lessee.Entry) (*corev1.Pod, error) {
 	pod, err := p.client.Pods(e.Namespace).Get(ctx, e.PodName(), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // ErrCrashed is the error of a disk that was opened by a process before its crash.
@@ -19,13 +19,13 @@ var ErrCrashed = errors.New("the process has crashed")
 var errDisk = errors.New("input/output error")
 
 // Disk is a fake of a node's disk. It outlives the processes that use it: each process gets its own
-// [lease.Disk] from [Disk.Open], valid until the next [Disk.Crash]. A write is atomic, like a bbolt
+// [lessee.Disk] from [Disk.Open], valid until the next [Disk.Crash]. A write is atomic, like a bbolt
 // transaction. Make one with [NewDisk].
 type Disk struct {
 	fault func(DiskWrite) DiskFault
 
 	mu      sync.Mutex
-	entries map[netip.Addr]lease.Entry
+	entries map[netip.Addr]lessee.Entry
 	process int // process is the number of crashes so far, which identifies the running process.
 	writes  int
 }
@@ -34,7 +34,7 @@ type Disk struct {
 type DiskWrite struct {
 	// N counts the writes of a disk from 1.
 	N     int
-	Puts  []lease.Entry
+	Puts  []lessee.Entry
 	Drops []netip.Addr
 }
 
@@ -59,11 +59,11 @@ const (
 // every write before its sync and without a lock; it may call Crash, and the
 // write is lost.
 func NewDisk(fault func(DiskWrite) DiskFault) *Disk {
-	return &Disk{fault: fault, entries: map[netip.Addr]lease.Entry{}}
+	return &Disk{fault: fault, entries: map[netip.Addr]lessee.Entry{}}
 }
 
 // Open returns a handle to the disk for a newly started process.
-func (d *Disk) Open() lease.Disk {
+func (d *Disk) Open() lessee.Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return &openDisk{disk: d, process: d.process}
@@ -86,10 +86,10 @@ func (d *Disk) Replace() {
 }
 
 // Entries returns the stored entries, sorted by address.
-func (d *Disk) Entries() []lease.Entry {
+func (d *Disk) Entries() []lessee.Entry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	all := slices.SortedFunc(maps.Values(d.entries), func(a, b lease.Entry) int { return a.Addr.Compare(b.Addr) })
+	all := slices.SortedFunc(maps.Values(d.entries), func(a, b lessee.Entry) int { return a.Addr.Compare(b.Addr) })
 	for i := range all {
 		all[i] = cloneEntry(all[i])
 	}
@@ -102,8 +102,8 @@ type openDisk struct {
 	process int
 }
 
-// Load is a method of [lease.Disk].
-func (o *openDisk) Load() ([]lease.Entry, error) {
+// Load is a method of [lessee.Disk].
+func (o *openDisk) Load() ([]lessee.Entry, error) {
 	o.disk.mu.Lock()
 	crashed := o.process != o.disk.process
 	o.disk.mu.Unlock()
@@ -113,8 +113,8 @@ func (o *openDisk) Load() ([]lease.Entry, error) {
 	return o.disk.Entries(), nil
 }
 
-// Write is a method of [lease.Disk].
-func (o *openDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
+// Write is a method of [lessee.Disk].
+func (o *openDisk) Write(puts []lessee.Entry, drops []netip.Addr) error {
 	write := DiskWrite{Drops: slices.Clone(drops)}
 	for _, e := range puts {
 		if !e.Addr.IsValid() {
@@ -128,7 +128,7 @@ func (o *openDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return nil
 }
 
-// Probe is a method of [lease.Disk]. The fault function sees it as a write without changes.
+// Probe is a method of [lessee.Disk]. The fault function sees it as a write without changes.
 func (o *openDisk) Probe() error { return o.sync(DiskWrite{}) }
 
 func (o *openDisk) sync(write DiskWrite) error {
@@ -168,7 +168,7 @@ func (o *openDisk) sync(write DiskWrite) error {
 
 // cloneEntry returns a copy of an entry as it is read from disk: its times have no
 // monotonic clock reading.
-func cloneEntry(e lease.Entry) lease.Entry {
+func cloneEntry(e lessee.Entry) lessee.Entry {
 	e.Since, e.Began, e.Until, e.Ended = e.Since.Round(0), e.Began.Round(0), e.Until.Round(0), e.Ended.Round(0)
 	e.Detail = json.RawMessage(slices.Clone(e.Detail))
 	e.Others, e.Netns = slices.Clone(e.Others), maps.Clone(e.Netns)

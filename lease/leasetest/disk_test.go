@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestFakeDiskIsADisk(t *testing.T) {
@@ -28,7 +28,7 @@ func TestDiskFaultDecidesWhatIsStored(t *testing.T) {
 	} {
 		d := leasetest.NewDisk(func(leasetest.DiskWrite) leasetest.DiskFault { return test.fault })
 		process := d.Open()
-		err := process.Write([]lease.Entry{
+		err := process.Write([]lessee.Entry{
 			{Addr: netip.MustParseAddr("192.0.2.1")}, {Addr: netip.MustParseAddr("192.0.2.2")},
 		}, nil)
 		if err == nil || errors.Is(err, leasetest.ErrCrashed) != test.crashed {
@@ -53,11 +53,11 @@ func TestCrashLosesTheWriteUnderWay(t *testing.T) {
 		return leasetest.Synced
 	})
 	process := d.Open()
-	if err := process.Write([]lease.Entry{{Addr: netip.MustParseAddr("192.0.2.1")}}, nil); err != nil {
+	if err := process.Write([]lessee.Entry{{Addr: netip.MustParseAddr("192.0.2.1")}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	crash = true
-	err := process.Write([]lease.Entry{{Addr: netip.MustParseAddr("192.0.2.2")}}, []netip.Addr{netip.MustParseAddr("192.0.2.1")})
+	err := process.Write([]lessee.Entry{{Addr: netip.MustParseAddr("192.0.2.2")}}, []netip.Addr{netip.MustParseAddr("192.0.2.1")})
 	if !errors.Is(err, leasetest.ErrCrashed) {
 		t.Errorf("error %v, want a crash", err)
 	}
@@ -70,7 +70,7 @@ func TestCrashLosesTheWriteUnderWay(t *testing.T) {
 func TestReplacedDiskIsEmpty(t *testing.T) {
 	d := leasetest.NewDisk(nil)
 	process := d.Open()
-	if err := process.Write([]lease.Entry{{Addr: netip.MustParseAddr("192.0.2.1")}}, nil); err != nil {
+	if err := process.Write([]lessee.Entry{{Addr: netip.MustParseAddr("192.0.2.1")}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	d.Replace()

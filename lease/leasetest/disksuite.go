@@ -9,25 +9,25 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // DiskSubject is a disk under test.
 type DiskSubject struct {
-	lease.Disk
+	lessee.Disk
 	// Restart simulates a crash of the process, and returns the disk as the next process finds it.
-	Restart func() lease.Disk
+	Restart func() lessee.Disk
 }
 
 // Subject opens the disk and wraps it for [DiskSuite].
 func (d *Disk) Subject() DiskSubject {
-	return DiskSubject{Disk: d.Open(), Restart: func() lease.Disk {
+	return DiskSubject{Disk: d.Open(), Restart: func() lessee.Disk {
 		d.Crash()
 		return d.Open()
 	}}
 }
 
-// DiskSuite tests that a [lease.Disk] behaves as the lease protocol expects. Each test calls open for an
+// DiskSuite tests that a [lessee.Disk] behaves as the lease protocol expects. Each test calls open for an
 // empty disk.
 func DiskSuite(t *testing.T, open func(t *testing.T) DiskSubject) {
 	for name, test := range map[string]func(*testing.T, DiskSubject){
@@ -46,12 +46,12 @@ func DiskSuite(t *testing.T, open func(t *testing.T) DiskSubject) {
 	}
 }
 
-func sampleEntry(addr string) lease.Entry {
-	return lease.Entry{
+func sampleEntry(addr string) lessee.Entry {
+	return lessee.Entry{
 		Addr:      netip.MustParseAddr(addr),
-		State:     lease.Assigned,
+		State:     lessee.Assigned,
 		Since:     time.Date(2026, 11, 23, 4, 5, 6, 789_000_000, time.UTC),
-		Owner:     lease.Owner{PodUID: "52e6f2a0-0000-4000-8000-00000000000a", Interface: "eth0"},
+		Owner:     lessee.Owner{PodUID: "52e6f2a0-0000-4000-8000-00000000000a", Interface: "eth0"},
 		Container: "c0ffee",
 		Namespace: "default",
 		Pod:       "web-0",
@@ -62,17 +62,17 @@ func sampleEntry(addr string) lease.Entry {
 	}
 }
 
-func mustLoad(t *testing.T, d lease.Disk) []lease.Entry {
+func mustLoad(t *testing.T, d lessee.Disk) []lessee.Entry {
 	t.Helper()
 	all, err := d.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
-	slices.SortFunc(all, func(a, b lease.Entry) int { return a.Addr.Compare(b.Addr) })
+	slices.SortFunc(all, func(a, b lessee.Entry) int { return a.Addr.Compare(b.Addr) })
 	return all
 }
 
-func mustWrite(t *testing.T, d lease.Disk, puts []lease.Entry, drops ...netip.Addr) {
+func mustWrite(t *testing.T, d lessee.Disk, puts []lessee.Entry, drops ...netip.Addr) {
 	t.Helper()
 	if err := d.Write(puts, drops); err != nil {
 		t.Fatal(err)
@@ -80,57 +80,57 @@ func mustWrite(t *testing.T, d lease.Disk, puts []lease.Entry, drops ...netip.Ad
 }
 
 func diskEmpty(t *testing.T, d DiskSubject) {
-	wantEqual(t, []lease.Entry{}, mustLoad(t, d))
-	wantEqual(t, []lease.Entry{}, mustLoad(t, d.Restart()))
+	wantEqual(t, []lessee.Entry{}, mustLoad(t, d))
+	wantEqual(t, []lessee.Entry{}, mustLoad(t, d.Restart()))
 }
 
 func diskRoundTrip(t *testing.T, d DiskSubject) {
-	minimal := lease.Entry{Addr: netip.MustParseAddr("2001:db8::1"), State: lease.Yielding, Since: time.Unix(0, 1).UTC()}
-	want := []lease.Entry{sampleEntry("192.0.2.7"), minimal}
+	minimal := lessee.Entry{Addr: netip.MustParseAddr("2001:db8::1"), State: lessee.Yielding, Since: time.Unix(0, 1).UTC()}
+	want := []lessee.Entry{sampleEntry("192.0.2.7"), minimal}
 	mustWrite(t, d, want)
 	wantEqual(t, want, mustLoad(t, d))
 }
 
 func diskKeepsLastPut(t *testing.T, d DiskSubject) {
 	e := sampleEntry("192.0.2.7")
-	mustWrite(t, d, []lease.Entry{e})
-	e = lease.Entry{Addr: e.Addr, State: lease.Cooling, Since: e.Since.Add(time.Second)}
-	mustWrite(t, d, []lease.Entry{e})
-	wantEqual(t, []lease.Entry{e}, mustLoad(t, d))
+	mustWrite(t, d, []lessee.Entry{e})
+	e = lessee.Entry{Addr: e.Addr, State: lessee.Cooling, Since: e.Since.Add(time.Second)}
+	mustWrite(t, d, []lessee.Entry{e})
+	wantEqual(t, []lessee.Entry{e}, mustLoad(t, d))
 }
 
 func diskDrop(t *testing.T, d DiskSubject) {
 	a, b, c := sampleEntry("192.0.2.7"), sampleEntry("192.0.2.8"), sampleEntry("2001:db8::7")
-	mustWrite(t, d, []lease.Entry{a, b})
-	mustWrite(t, d, []lease.Entry{c}, a.Addr)
-	wantEqual(t, []lease.Entry{b, c}, mustLoad(t, d))
-	wantEqual(t, []lease.Entry{b, c}, mustLoad(t, d.Restart()))
+	mustWrite(t, d, []lessee.Entry{a, b})
+	mustWrite(t, d, []lessee.Entry{c}, a.Addr)
+	wantEqual(t, []lessee.Entry{b, c}, mustLoad(t, d))
+	wantEqual(t, []lessee.Entry{b, c}, mustLoad(t, d.Restart()))
 }
 
 func diskDropMissing(t *testing.T, d DiskSubject) {
-	mustWrite(t, d, []lease.Entry{sampleEntry("192.0.2.7")})
+	mustWrite(t, d, []lessee.Entry{sampleEntry("192.0.2.7")})
 	mustWrite(t, d, nil, netip.MustParseAddr("192.0.2.9"))
 	mustWrite(t, d, nil)
-	wantEqual(t, []lease.Entry{sampleEntry("192.0.2.7")}, mustLoad(t, d))
+	wantEqual(t, []lessee.Entry{sampleEntry("192.0.2.7")}, mustLoad(t, d))
 }
 
 func diskDurable(t *testing.T, d DiskSubject) {
-	want := []lease.Entry{sampleEntry("192.0.2.7"), sampleEntry("2001:db8::7")}
+	want := []lessee.Entry{sampleEntry("192.0.2.7"), sampleEntry("2001:db8::7")}
 	mustWrite(t, d, want)
 	wantEqual(t, want, mustLoad(t, d.Restart()))
 }
 
 func diskKeepsFamiliesApart(t *testing.T, d DiskSubject) {
-	want := []lease.Entry{sampleEntry("192.0.2.7"), sampleEntry("::c000:207"), sampleEntry("::ffff:192.0.2.7")}
+	want := []lessee.Entry{sampleEntry("192.0.2.7"), sampleEntry("::c000:207"), sampleEntry("::ffff:192.0.2.7")}
 	mustWrite(t, d, want)
 	wantEqual(t, want, mustLoad(t, d))
 }
 
 func diskRejectsEntryWithoutAddress(t *testing.T, d DiskSubject) {
-	if err := d.Write([]lease.Entry{sampleEntry("192.0.2.7"), {State: lease.Cooling}}, nil); err == nil {
+	if err := d.Write([]lessee.Entry{sampleEntry("192.0.2.7"), {State: lessee.Cooling}}, nil); err == nil {
 		t.Error("an entry without address was stored")
 	}
-	wantEqual(t, []lease.Entry{}, mustLoad(t, d))
+	wantEqual(t, []lessee.Entry{}, mustLoad(t, d))
 }
 
 func diskConcurrent(t *testing.T, d DiskSubject) {
@@ -143,7 +143,7 @@ func diskConcurrent(t *testing.T, d DiskSubject) {
 			if round > 0 {
 				drops = append(drops, netip.MustParseAddr(fmt.Sprintf("198.51.100.%d", i)))
 			}
-			puts := []lease.Entry{e, sampleEntry(fmt.Sprintf("203.0.113.%d", i))}
+			puts := []lessee.Entry{e, sampleEntry(fmt.Sprintf("203.0.113.%d", i))}
 			if round == 0 {
 				puts = append(puts, sampleEntry(fmt.Sprintf("198.51.100.%d", i)))
 			}
@@ -173,7 +173,7 @@ func diskWritesAreAtomic(t *testing.T, d DiskSubject) {
 		for round := range 50 {
 			if i == 0 {
 				a.Container, b.Container = fmt.Sprint(round), fmt.Sprint(round)
-				if err := d.Write([]lease.Entry{a, b}, nil); err != nil {
+				if err := d.Write([]lessee.Entry{a, b}, nil); err != nil {
 					t.Error(err)
 				}
 				continue

@@ -1,4 +1,4 @@
-// Package leasetest implements the two interfaces of package lease in memory, with all
+// Package leasetest implements the two interfaces of the protocol in memory, with all
 // the faults that the real ones can have: a [Cluster] that loses races and answers, and
 // a [Disk] that loses writes that were not synced. Both are safe for concurrent use and
 // deterministic: without concurrent calls, the same calls and faults give the same run.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // SetPod creates a pod and returns its UID, which no pod had before. An
@@ -54,10 +55,10 @@ func (c *Cluster) Blocks() []lease.Block {
 
 // Leases returns the result of a quorum read of a node's leases. Like [Cluster.Blocks], it is not recorded as
 // a call.
-func (c *Cluster) Leases(nodeUID string) lease.Leases {
+func (c *Cluster) Leases(nodeUID string) lessee.Leases {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	leases := lease.Leases{Version: strconv.FormatUint(c.version, 10)}
+	leases := lessee.Leases{Version: strconv.FormatUint(c.version, 10)}
 	for _, name := range slices.Sorted(maps.Keys(c.blocks)) {
 		if b := c.blocks[name]; b.LeasedTo(nodeUID) != 0 {
 			leases.Blocks = append(leases.Blocks, b.Clone())

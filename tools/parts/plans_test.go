@@ -48,7 +48,7 @@ func TestLargeChangeAddsOnlyItsMostChangedProductPackagesToTheRaceDetector(t *te
 }
 
 func TestCIBootsAKernelOnlyIfTheChangeAffectsLinks(t *testing.T) {
-	for file, want := range map[string]bool{"cni/internal/uplink/mtu.go": true, "tools/guest": true, "lease/claim.go": false} {
+	for file, want := range map[string]bool{"cni/internal/uplink/mtu.go": true, "tools/guest": true, "lease/lessee/claim.go": false} {
 		if got := slices.Contains(namesOf(ciPlan(change{files: []string{file}}).all()), "kernels"); got != want {
 			t.Errorf("after a change of %s, CI has the part kernels: %t, want %t", file, got, want)
 		}

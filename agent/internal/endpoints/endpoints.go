@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -55,7 +56,7 @@ type Config struct {
 	// View caches SpiderEndpoints. The Lessee's configuration must have this same object in its Cluster
 	// field.
 	View   *CachingClient
-	Lessee *lease.Lessee
+	Lessee *lessee.Lessee
 	// Pods are the pods of the node.
 	Pods watch.Informer[*corev1.Pod]
 	// DetailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains it.
@@ -81,7 +82,7 @@ type Config struct {
 }
 
 // Writer writes the SpiderEndpoints of a node's pods in the background, after their CNI ADDs were answered. A
-// pod with pinned addresses is the exception: its first ADD creates the SpiderEndpoint (package lease), and
+// pod with pinned addresses is the exception: its first ADD creates the SpiderEndpoint (package lessee), and
 // the Writer only updates the object.
 type Writer struct {
 	Config
@@ -153,7 +154,7 @@ func (w *Writer) isRemovalDue(key string) bool {
 // that is being deleted is enqueued by its last CNI DEL, and is part of a burst as a starting pod is. One that gets
 // another sandbox is enqueued after half of the cool-down: it usually has its addresses again by then, and otherwise
 // no other pod has them yet.
-func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
+func (w *Writer) EnqueueForReleasedAddresses(entries []lessee.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
 		ended := !ok || identity.RuntimePodUID(pod) != e.Owner.PodUID || cluster.HasTerminalPhase(pod)
@@ -171,7 +172,7 @@ func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 
 // remainingCoolDown returns how long an address still cools down. The result is not positive if it does not.
 func (w *Writer) remainingCoolDown(addr netip.Addr) time.Duration {
-	cooling := w.Lessee.Where(func(e *lease.Entry) bool { return e.Addr == addr && e.State == lease.Cooling })
+	cooling := w.Lessee.Where(func(e *lessee.Entry) bool { return e.Addr == addr && e.State == lessee.Cooling })
 	if len(cooling) == 0 {
 		return 0
 	}
@@ -222,8 +223,8 @@ func (w *Writer) PodNameForQueueKey(key string) string {
 }
 
 // journalEntriesByName returns the journal entries of the pod or virtual machine with the given name.
-func (w *Writer) journalEntriesByName(namespace, name string) []lease.Entry {
-	return w.Lessee.Where(func(e *lease.Entry) bool { return e.Namespace == namespace && e.Pod == name })
+func (w *Writer) journalEntriesByName(namespace, name string) []lessee.Entry {
+	return w.Lessee.Where(func(e *lessee.Entry) bool { return e.Namespace == namespace && e.Pod == name })
 }
 
 // EnqueueOutdated enqueues the SpiderEndpoints that [next] would change, or cannot judge without a request. It makes
@@ -234,7 +235,7 @@ func (w *Writer) EnqueueOutdated() {
 	if !w.Pods.HasSynced() || !isFilled {
 		return
 	}
-	for _, e := range w.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && e.Sticky }) {
+	for _, e := range w.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Retained && e.Sticky }) {
 		if !w.View.entry(types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}).wasCached {
 			w.Enqueue(e.Namespace, e.Pod)
 		}
@@ -289,7 +290,7 @@ func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 }
 
 // journalEntriesOfPod returns the journal entries that belong in the endpoint of a pod.
-func (w *Writer) journalEntriesOfPod(pod *corev1.Pod) []lease.Entry {
+func (w *Writer) journalEntriesOfPod(pod *corev1.Pod) []lessee.Entry {
 	uid := identity.RuntimePodUID(pod)
-	return entriesForEndpoint(w.Lessee.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
+	return entriesForEndpoint(w.Lessee.Where(func(e *lessee.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
 }

@@ -16,18 +16,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 	disk := leasetest.NewDisk(nil).Open()
-	err := disk.Write([]lease.Entry{{
-		Addr: netip.MustParseAddr("10.6.0.1"), State: lease.Assigned, Namespace: "default", Pod: "web-0",
-		Owner: lease.Owner{PodUID: "new", Interface: "eth0"}, Detail: json.RawMessage(`{}`),
+	err := disk.Write([]lessee.Entry{{
+		Addr: netip.MustParseAddr("10.6.0.1"), State: lessee.Assigned, Namespace: "default", Pod: "web-0",
+		Owner: lessee.Owner{PodUID: "new", Interface: "eth0"}, Detail: json.RawMessage(`{}`),
 	}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := lease.New(lease.Config{Disk: disk, Now: time.Now})
+	l, err := lessee.New(lessee.Config{Disk: disk, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func TestEndpointsOfAFewPodsAreWrittenPromptly(t *testing.T) {
 
 func TestPodWithTwoInterfacesCostsOneWrite(t *testing.T) {
 	for answered, want := range map[string]time.Duration{"eth0": podBurstEndGap, "net1": promptWriteDelay} {
-		w, _ := writerWithPod(t, lease.Entry{State: lease.Assigned, Container: "c", Owner: lease.Owner{Interface: answered}})
+		w, _ := writerWithPod(t, lessee.Entry{State: lessee.Assigned, Container: "c", Owner: lessee.Owner{Interface: answered}})
 		now := time.Now()
 		w.burst.recordPod(now, "default/web")
 		if got := w.burst.remainingWriteDelay(now, "default/web", w.expectsFurtherAdd); got != want {
@@ -111,7 +112,7 @@ func TestPodWithTwoInterfacesCostsOneWrite(t *testing.T) {
 
 func TestEndpointOfALeavingPodWaitsOnlyForABurst(t *testing.T) {
 	for others, want := range map[int]time.Duration{maxPromptPods - 1: promptWriteDelay, maxPromptPods: podBurstEndGap} {
-		w, pod := writerWithPod(t, lease.Entry{State: lease.Cooling, Since: time.Now(), Owner: lease.Owner{Interface: "eth0"}})
+		w, pod := writerWithPod(t, lessee.Entry{State: lessee.Cooling, Since: time.Now(), Owner: lessee.Owner{Interface: "eth0"}})
 		now := metav1.Now()
 		pod.DeletionTimestamp, w.Now, w.Queue = &now, func() time.Time { return now.Time }, NewQueue(t.Context())
 		t.Cleanup(w.Queue.ShutDown)
@@ -125,17 +126,17 @@ func TestEndpointOfALeavingPodWaitsOnlyForABurst(t *testing.T) {
 
 // writerWithPod returns a Writer whose node has the pod default/web with two interfaces. The journal has the
 // entry, completed with the pod's name and the address 10.6.0.1.
-func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
+func writerWithPod(t *testing.T, e lessee.Entry) (*Writer, *corev1.Pod) {
 	t.Helper()
 	e.Addr, e.Namespace, e.Pod, e.Owner.PodUID, e.Detail = netip.MustParseAddr("10.6.0.1"), "default", "web", "u", json.RawMessage(`{}`)
 	disk := leasetest.NewDisk(nil).Open()
 	pods := watch.New[*corev1.Pod, *corev1.PodList](nil, &corev1.Pod{}, watch.Options[*corev1.Pod]{})
 	pod := &corev1.Pod{
 		Namespace: "default", Name: "web", UID: "u", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"}}
-	if err := errors.Join(disk.Write([]lease.Entry{e}, nil), pods.GetStore().Add(pod)); err != nil {
+	if err := errors.Join(disk.Write([]lessee.Entry{e}, nil), pods.GetStore().Add(pod)); err != nil {
 		t.Fatal(err)
 	}
-	l, err := lease.New(lease.Config{Disk: disk, Now: time.Now})
+	l, err := lessee.New(lessee.Config{Disk: disk, Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,11 +144,11 @@ func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
 }
 
 func TestRemovalOfALostAddressWaitsForNoBurstOfPodStarts(t *testing.T) {
-	for state, want := range map[lease.State]bool{lease.Assigned: false, lease.Cooling: true} {
-		w, _ := writerWithPod(t, lease.Entry{State: state, Container: "c", Since: time.Now(), Owner: lease.Owner{Interface: "net1"}})
+	for state, want := range map[lessee.State]bool{lessee.Assigned: false, lessee.Cooling: true} {
+		w, _ := writerWithPod(t, lessee.Entry{State: state, Container: "c", Since: time.Now(), Owner: lessee.Owner{Interface: "net1"}})
 		addr := netip.MustParseAddr("10.6.0.1")
 		w.Lessee.Trust(time.Now().Add(time.Hour))
-		if err := w.Lessee.Start(lease.Leases{}, false, nil, 0); err != nil {
+		if err := w.Lessee.Start(lessee.Leases{}, false, nil, 0); err != nil {
 			t.Fatal(err)
 		}
 		w.IsSurveyed = func(netip.Addr) bool { return true }
@@ -264,7 +265,7 @@ func TestStatusTellsAddressesThatAnEarlierNodeLeased(t *testing.T) {
 		"this Node, pinned":                      {lease.Node{Name: "a", UID: "a"}, true, true},
 		"a Node of another name":                 {lease.Node{Name: "b", UID: "b"}, true, false},
 	} {
-		e := lease.Entry{Addr: netip.MustParseAddr("10.0.0.1"), Namespace: "default", Pod: "web-0", Sticky: test.sticky, Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
+		e := lessee.Entry{Addr: netip.MustParseAddr("10.0.0.1"), Namespace: "default", Pod: "web-0", Sticky: test.sticky, Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
 		b, err := lease.NewBlock(lease.BlockOf(e.Addr))
 		if err != nil {
 			t.Fatal(err)
@@ -284,13 +285,13 @@ func TestStatusTellsAddressesThatAnEarlierNodeLeased(t *testing.T) {
 // A pin that is on its way out may be unmarked yet, and nothing else tells when.
 func TestEndpointOfAPinThatIsBeingReleasedIsLookedAtAgain(t *testing.T) {
 	node := lease.Node{Name: "a", UID: "a"}
-	e := lease.Entry{Addr: netip.MustParseAddr("10.0.0.1"), Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{Interface: "eth0"}}
+	e := lessee.Entry{Addr: netip.MustParseAddr("10.0.0.1"), Namespace: "default", Pod: "web-0", Sticky: true, Owner: lessee.Owner{Interface: "eth0"}}
 	other := e
 	other.Pod = "web-1"
 	for name, test := range map[string]struct {
 		pinned  bool
 		mark    bool
-		entry   lease.Entry
+		entry   lessee.Entry
 		node    lease.Node
 		held    bool
 		decided bool

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // A subject is an endpoint that is to be judged.
@@ -50,8 +51,8 @@ type facts struct {
 	pod *corev1.Pod
 	id  identity.Identity
 	// journal has the entries of the pod, of both names, and of the stored addresses. entries are those that belong
-	// in the pod's endpoint, and readiness is the result of [lease.Lessee.Ready].
-	journal, entries []lease.Entry
+	// in the pod's endpoint, and readiness is the result of [lessee.Lessee.Ready].
+	journal, entries []lessee.Entry
 	readiness        error
 
 	// These cost a request each, and are fetched once a rule needs them.
@@ -110,11 +111,11 @@ func (f *facts) isPodCurrent() (bool, error) {
 // namesPod reports whether an endpoint was last written for the pod.
 func (f *facts) namesPod(e *lease.Endpoint) bool { return e.PodUID == string(f.pod.UID) }
 
-func (f *facts) isOfPod(e *lease.Entry) bool {
+func (f *facts) isOfPod(e *lessee.Entry) bool {
 	return f.pod != nil && e.Namespace == f.namespace && e.Owner.PodUID == identity.RuntimePodUID(f.pod)
 }
 
-func (f *facts) where(match func(*lease.Entry) bool) (matching []lease.Entry) {
+func (f *facts) where(match func(*lessee.Entry) bool) (matching []lessee.Entry) {
 	for i := range f.journal {
 		if match(&f.journal[i]) {
 			matching = append(matching, f.journal[i])
@@ -124,11 +125,11 @@ func (f *facts) where(match func(*lease.Entry) bool) (matching []lease.Entry) {
 }
 
 // entryAt returns the journal entry of an address, or the zero value.
-func (f *facts) entryAt(addr netip.Addr) *lease.Entry {
-	if i := slices.IndexFunc(f.journal, func(e lease.Entry) bool { return e.Addr == addr }); i >= 0 {
+func (f *facts) entryAt(addr netip.Addr) *lessee.Entry {
+	if i := slices.IndexFunc(f.journal, func(e lessee.Entry) bool { return e.Addr == addr }); i >= 0 {
 		return &f.journal[i]
 	}
-	return &lease.Entry{}
+	return &lessee.Entry{}
 }
 
 // subjects returns the endpoints that a queue key stands for: the one of its name, and before it that of the pod's

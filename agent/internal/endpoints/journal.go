@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // entriesForEndpoint returns the journal entries that belong in a pod's SpiderEndpoint. These are the entries
@@ -19,14 +20,14 @@ import (
 //
 // The first entry decides whether the endpoint outlives its pod, so it is a pinned one if there is any. A pod has
 // both kinds if its owner has changed between the ADDs of two interfaces.
-func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
-	var entries, retained []lease.Entry
+func entriesForEndpoint(journal []lessee.Entry) []lessee.Entry {
+	var entries, retained []lessee.Entry
 	for _, e := range journal {
 		switch {
 		case !e.PoolKnown():
-		case e.State == lease.Assigned:
+		case e.State == lessee.Assigned:
 			entries = append(entries, e)
-		case e.State == lease.Retained && e.Sticky:
+		case e.State == lessee.Retained && e.Sticky:
 			retained = append(retained, e)
 		}
 	}
@@ -34,12 +35,12 @@ func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 		return nil
 	}
 	for _, r := range retained {
-		replaces := func(e lease.Entry) bool { return e.Owner == r.Owner && e.Addr.Is4() == r.Addr.Is4() }
+		replaces := func(e lessee.Entry) bool { return e.Owner == r.Owner && e.Addr.Is4() == r.Addr.Is4() }
 		if !slices.ContainsFunc(entries, replaces) {
 			entries = append(entries, r)
 		}
 	}
-	if i := slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Sticky }); i > 0 {
+	if i := slices.IndexFunc(entries, func(e lessee.Entry) bool { return e.Sticky }); i > 0 {
 		entries[0], entries[i] = entries[i], entries[0]
 	}
 	return entries
@@ -48,14 +49,14 @@ func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 // omitsEndpoint reports whether the configuration omits the SpiderEndpoint of the pod, because it is stateless. A
 // pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status does not list the NICs' addresses.
 func (f *facts) omitsEndpoint() bool {
-	return f.stickyOnly && !slices.ContainsFunc(f.entries, func(e lease.Entry) bool { return e.Sticky || dra.IsInterface(e.Owner.Interface) })
+	return f.stickyOnly && !slices.ContainsFunc(f.entries, func(e lessee.Entry) bool { return e.Sticky || dra.IsInterface(e.Owner.Interface) })
 }
 
 // needsLatePinning reports whether the pod's addresses were assigned without a pin, but should now be
 // pinned to the pod's name. That happens if a StatefulSet has since become the pod's owner, or if stable
 // addresses were disabled when the pod started.
 func (f *facts) needsLatePinning() bool {
-	return f.id.KeepsAddressesByPodName() && slices.ContainsFunc(f.entries, func(e lease.Entry) bool { return e.Adoptable() })
+	return f.id.KeepsAddressesByPodName() && slices.ContainsFunc(f.entries, func(e lessee.Entry) bool { return e.Adoptable() })
 }
 
 // errPodNotInInformerYet means that a pod has addresses in the journal but is not in the informer's cache yet.
@@ -64,14 +65,14 @@ var errPodNotInInformerYet = errors.New("the watch does not show the pod yet")
 // journalHasOtherPod reports whether the journal has assigned addresses for the key, although the informer's pod has
 // none. The informer may lag: it may still have an earlier pod with the name, or no pod.
 func (f *facts) journalHasOtherPod() bool {
-	return slices.ContainsFunc(f.journal, func(e lease.Entry) bool {
-		return e.State == lease.Assigned && e.Namespace == f.namespace && (e.Pod == f.key || e.Bearer == f.key) && e.PoolKnown()
+	return slices.ContainsFunc(f.journal, func(e lessee.Entry) bool {
+		return e.State == lessee.Assigned && e.Namespace == f.namespace && (e.Pod == f.key || e.Bearer == f.key) && e.PoolKnown()
 	})
 }
 
 // list makes the draft the endpoint of the pod with these entries. An up-to-date endpoint is not written, unless an
 // earlier update got no response and could still change it.
-func (f *facts) list(d *draft, entries []lease.Entry) error {
+func (f *facts) list(d *draft, entries []lessee.Entry) error {
 	first := &entries[0]
 	// A miss of the filled cache needs no read for a stateless pod: only this node writes that pod's
 	// SpiderEndpoint, and the name of an earlier pod is rarely reused.
@@ -108,7 +109,7 @@ func (f *facts) list(d *draft, entries []lease.Entry) error {
 // desiredEndpoint returns the SpiderEndpoint that the pod should have with these journal entries. If the pod's
 // addresses are pinned, the result also keeps each address of the old SpiderEndpoint that the pod may still
 // need, even if another node leases that address.
-func (f *facts) desiredEndpoint(old lease.Endpoint, entries []lease.Entry) lease.Endpoint {
+func (f *facts) desiredEndpoint(old lease.Endpoint, entries []lessee.Entry) lease.Endpoint {
 	first := &entries[0]
 	want := old
 	want.Namespace, want.Pod = first.Namespace, first.Pod
@@ -186,7 +187,7 @@ func isAddressDisplaced(list []lease.EndpointAddress, a *lease.EndpointAddress) 
 // into the settings stored with the address (Detail), because an earlier Holdfast version stored the name
 // only in the journal entry. It leaves the network and the pod's order out if the address ends with its pod. The
 // link stays, because it shows that the pool is for a LAN.
-func toEndpointAddress(e *lease.Entry) lease.EndpointAddress {
+func toEndpointAddress(e *lessee.Entry) lease.EndpointAddress {
 	a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 	if d, err := cluster.DecodeAddressConfig(e.Detail); !e.Sticky {
 		a.Detail = cluster.WithUse(e.Detail, cluster.AddressUse{Link: d.Link})

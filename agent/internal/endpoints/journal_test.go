@@ -12,13 +12,14 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The address of net1's other family is at another node, from where the next
 // ADD takes it over: until then the endpoint is all that leads there.
 func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
-	answered := func(ifname, addr, container string) lease.Entry {
-		return lease.Entry{Addr: netip.MustParseAddr(addr), State: lease.Assigned, Sticky: true, Container: container, Owner: lease.Owner{PodUID: "u", Interface: ifname}}
+	answered := func(ifname, addr, container string) lessee.Entry {
+		return lessee.Entry{Addr: netip.MustParseAddr(addr), State: lessee.Assigned, Sticky: true, Container: container, Owner: lessee.Owner{PodUID: "u", Interface: ifname}}
 	}
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{
 		{Interface: "net1", Addr: netip.MustParseAddr("10.0.0.1")}, {Interface: "net1", Addr: netip.MustParseAddr("fd00::1")},
@@ -26,18 +27,18 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 	}}
 	pod := &corev1.Pod{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "a, b, c"}}
 	for name, test := range map[string]struct {
-		entry lease.Entry
+		entry lessee.Entry
 		want  string
 	}{
-		"a lost journal":               {answered("net1", "10.0.0.1", lease.UnknownSandbox), "net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
-		"another address of a family":  {answered("net1", "10.0.0.9", lease.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2, was:net1 10.0.0.1"},
+		"a lost journal":               {answered("net1", "10.0.0.1", lessee.UnknownSandbox), "net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
+		"another address of a family":  {answered("net1", "10.0.0.9", lessee.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2, was:net1 10.0.0.1"},
 		"an ADD that has one family":   {answered("net1", "10.0.0.1", "c1"), "net1 10.0.0.1, net2 10.0.0.2, was:net1 fd00::1"},
 		"an ADD of another interface":  {answered("net3", "10.0.0.3", "c1"), "net3 10.0.0.3, net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
-		"a pod of no StatefulSet's":    {lease.Entry{Addr: netip.MustParseAddr("10.0.0.3"), Owner: lease.Owner{Interface: "net3"}}, "net3 10.0.0.3"},
-		"a lost journal, of a v6 only": {answered("net1", "fd00::1", lease.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},
+		"a pod of no StatefulSet's":    {lessee.Entry{Addr: netip.MustParseAddr("10.0.0.3"), Owner: lessee.Owner{Interface: "net3"}}, "net3 10.0.0.3"},
+		"a lost journal, of a v6 only": {answered("net1", "fd00::1", lessee.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},
 	} {
 		var got []string
-		for _, a := range (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{test.entry}).Addresses {
+		for _, a := range (&facts{pod: pod}).desiredEndpoint(old, []lessee.Entry{test.entry}).Addresses {
 			got = append(got, a.Interface+" "+a.Addr.String())
 		}
 		if strings.Join(got, ", ") != test.want {
@@ -49,10 +50,10 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 	first := lease.EndpointAddress{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.1")}
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{first, {Interface: "net1", Addr: netip.MustParseAddr("10.0.0.2")}}}
-	entry := lease.Entry{Addr: first.Addr, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
+	entry := lessee.Entry{Addr: first.Addr, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
 	for networks, want := range map[string]int{"": 1, "net": 2, "[": 2} {
 		pod := &corev1.Pod{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}
-		if got := (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{entry}).Addresses; len(got) != want {
+		if got := (&facts{pod: pod}).desiredEndpoint(old, []lessee.Entry{entry}).Addresses; len(got) != want {
 			t.Errorf("a pod with the networks %q: the endpoint names %v, want %d addresses", networks, got, want)
 		}
 	}
@@ -61,32 +62,32 @@ func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 // Halfway through the DEL of a pod with two families its endpoint names both:
 // they are its identity's.
 func TestEndpointNamesWhatIsRetainedOfAPodThatHasMore(t *testing.T) {
-	entry := func(addr, uid string, state lease.State) lease.Entry {
-		return lease.Entry{
+	entry := func(addr, uid string, state lessee.State) lessee.Entry {
+		return lessee.Entry{
 			Addr: netip.MustParseAddr(addr), State: state, Sticky: true, Namespace: "default", Pod: "web-0",
-			Owner: lease.Owner{PodUID: uid, Interface: "eth0"}, Detail: json.RawMessage(`{}`),
+			Owner: lessee.Owner{PodUID: uid, Interface: "eth0"}, Detail: json.RawMessage(`{}`),
 		}
 	}
 	for name, test := range map[string]struct {
-		journal []lease.Entry
+		journal []lessee.Entry
 		want    []string
 	}{
-		"both assigned":              {[]lease.Entry{entry("10.0.0.1", "u", lease.Assigned), entry("fd00::1", "u", lease.Assigned)}, []string{"10.0.0.1", "fd00::1"}},
-		"one passed over by a DEL":   {[]lease.Entry{entry("10.0.0.1", "u", lease.Assigned), entry("fd00::1", "u", lease.Retained)}, []string{"10.0.0.1", "fd00::1"}},
-		"both given back":            {[]lease.Entry{entry("10.0.0.1", "u", lease.Retained), entry("fd00::1", "u", lease.Retained)}, nil},
-		"another instead of it":      {[]lease.Entry{entry("10.0.0.1", "u", lease.Assigned), entry("10.0.0.2", "u", lease.Retained)}, []string{"10.0.0.1"}},
-		"retained of an earlier pod": {[]lease.Entry{entry("10.0.0.1", "u", lease.Assigned), entry("fd00::1", "earlier", lease.Retained)}, []string{"10.0.0.1"}},
+		"both assigned":              {[]lessee.Entry{entry("10.0.0.1", "u", lessee.Assigned), entry("fd00::1", "u", lessee.Assigned)}, []string{"10.0.0.1", "fd00::1"}},
+		"one passed over by a DEL":   {[]lessee.Entry{entry("10.0.0.1", "u", lessee.Assigned), entry("fd00::1", "u", lessee.Retained)}, []string{"10.0.0.1", "fd00::1"}},
+		"both given back":            {[]lessee.Entry{entry("10.0.0.1", "u", lessee.Retained), entry("fd00::1", "u", lessee.Retained)}, nil},
+		"another instead of it":      {[]lessee.Entry{entry("10.0.0.1", "u", lessee.Assigned), entry("10.0.0.2", "u", lessee.Retained)}, []string{"10.0.0.1"}},
+		"retained of an earlier pod": {[]lessee.Entry{entry("10.0.0.1", "u", lessee.Assigned), entry("fd00::1", "earlier", lessee.Retained)}, []string{"10.0.0.1"}},
 	} {
 		disk := leasetest.NewDisk(nil).Open()
 		if err := disk.Write(test.journal, nil); err != nil {
 			t.Fatal(err)
 		}
-		l, err := lease.New(lease.Config{Node: lease.Node{Name: "a", UID: "a"}, Cluster: leasetest.NewCluster(nil), Disk: disk, Now: time.Now})
+		l, err := lessee.New(lessee.Config{Node: lease.Node{Name: "a", UID: "a"}, Cluster: leasetest.NewCluster(nil), Disk: disk, Now: time.Now})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, e := range entriesForEndpoint(l.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == "u" })) {
+		for _, e := range entriesForEndpoint(l.Where(func(e *lessee.Entry) bool { return e.Owner.PodUID == "u" })) {
 			got = append(got, e.Addr.String())
 		}
 		if !slices.Equal(got, test.want) {
@@ -97,9 +98,9 @@ func TestEndpointNamesWhatIsRetainedOfAPodThatHasMore(t *testing.T) {
 
 func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
 	for pinned := range 2 {
-		journal := []lease.Entry{
-			{Addr: netip.MustParseAddr("10.0.0.1"), State: lease.Assigned, Owner: lease.Owner{Interface: "net1"}, Detail: json.RawMessage(`{}`)},
-			{Addr: netip.MustParseAddr("10.5.0.1"), State: lease.Assigned, Owner: lease.Owner{Interface: "eth0"}, Detail: json.RawMessage(`{}`)},
+		journal := []lessee.Entry{
+			{Addr: netip.MustParseAddr("10.0.0.1"), State: lessee.Assigned, Owner: lessee.Owner{Interface: "net1"}, Detail: json.RawMessage(`{}`)},
+			{Addr: netip.MustParseAddr("10.5.0.1"), State: lessee.Assigned, Owner: lessee.Owner{Interface: "eth0"}, Detail: json.RawMessage(`{}`)},
 		}
 		journal[pinned].Sticky = true
 		got := (&facts{pod: &corev1.Pod{}}).desiredEndpoint(lease.Endpoint{Sticky: true}, entriesForEndpoint(journal))
@@ -110,15 +111,15 @@ func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
 }
 
 func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) {
-	answered := lease.Entry{
-		Addr: netip.MustParseAddr("10.0.0.1"), State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
+	answered := lessee.Entry{
+		Addr: netip.MustParseAddr("10.0.0.1"), State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"},
 	}
 	earlier := netip.MustParseAddr("10.0.0.2")
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{{Interface: "data", Addr: earlier}}}
 	for ifname, isKept := range map[string]bool{"eth0": false, "net1": true} {
 		pod := &corev1.Pod{Status: corev1.PodStatus{PodIP: "10.0.0.1", PodIPs: []corev1.PodIP{{IP: "10.0.0.1"}}}}
 		pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": `[{"interface": "` + ifname + `", "ips": ["10.0.0.2"]}]`}
-		if next := (&facts{pod: pod}).desiredEndpoint(old, []lease.Entry{answered}); next.Has(earlier) != isKept {
+		if next := (&facts{pod: pod}).desiredEndpoint(old, []lessee.Entry{answered}); next.Has(earlier) != isKept {
 			t.Errorf("the annotation lists %s on %s, and the endpoint has %v", earlier, ifname, next.Addresses)
 		}
 	}
@@ -126,12 +127,12 @@ func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) 
 
 func TestRequestThatTheJournalHasNeedsNoPinToBeRecorded(t *testing.T) {
 	granted, undecided := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
-	answered := lease.Entry{Addr: granted, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
+	answered := lessee.Entry{Addr: granted, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
 	exported := lease.Endpoint{
 		Sticky: true, Requested: []netip.Addr{granted, undecided},
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: granted}, {Interface: "net1", Addr: undecided}},
 	}
-	next := (&facts{pod: &corev1.Pod{}}).desiredEndpoint(exported, []lease.Entry{answered})
+	next := (&facts{pod: &corev1.Pod{}}).desiredEndpoint(exported, []lessee.Entry{answered})
 	if !slices.Equal(next.Requested, []netip.Addr{undecided}) {
 		t.Errorf("%v are still requests, want only %s", next.Requested, undecided)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // next returns what an endpoint should be. It has no effect and makes no request. If a rule lacks a fact, next
@@ -86,7 +87,7 @@ type draft struct {
 	lease.Endpoint
 	action action
 	// unassign has the journal entries whose addresses no sandbox has.
-	unassign []lease.Entry
+	unassign []lessee.Entry
 	// confirmed has the addresses whose blocks need not be read again while the endpoint stays as it is.
 	confirmed []netip.Addr
 }

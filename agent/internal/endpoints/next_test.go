@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // A scene has the facts about default/web-0 on node a, and the answers to what next may need. The pod, if any, has the
@@ -65,18 +66,18 @@ func cached(uid string, sticky bool, interfaces ...string) step {
 	}
 }
 
-func journalHas(state lease.State, sticky bool, ifname string) step {
+func journalHas(state lessee.State, sticky bool, ifname string) step {
 	return func(s *scene) {
-		s.journal = append(s.journal, lease.Entry{
+		s.journal = append(s.journal, lessee.Entry{
 			Addr: addrOf[ifname], State: state, Sticky: sticky, Namespace: "default", Pod: "web-0", Container: "c",
-			Owner: lease.Owner{PodUID: "u", Interface: ifname}, Detail: []byte("{}"),
+			Owner: lessee.Owner{PodUID: "u", Interface: ifname}, Detail: []byte("{}"),
 		})
 	}
 }
 
 func pinned(ifname string) step {
 	return func(s *scene) {
-		e := lease.Entry{Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{Interface: ifname}}
+		e := lessee.Entry{Namespace: "default", Pod: "web-0", Sticky: true, Owner: lessee.Owner{Interface: ifname}}
 		s.block.Claim(s.node, 0b110)
 		if err := s.block.Pin(s.node.UID, addrOf[ifname], e.Identity()); err != nil {
 			panic(err)
@@ -168,7 +169,7 @@ func (c claims) check(t *testing.T) {
 }
 
 func TestEndpointListsWhatTheJournalAssigns(t *testing.T) {
-	plain, kept := journalHas(lease.Assigned, false, "eth0"), journalHas(lease.Assigned, true, "eth0")
+	plain, kept := journalHas(lessee.Assigned, false, "eth0"), journalHas(lessee.Assigned, true, "eth0")
 	twoNetworks := annotated("k8s.v1.cni.cncf.io/networks", "lan")
 	claims{
 		"a new stateless pod costs no read":      {[]step{statelessPod, plain}, "put u@a stateless eth0"},
@@ -176,7 +177,7 @@ func TestEndpointListsWhatTheJournalAssigns(t *testing.T) {
 		"another node may know a name":           {[]step{setPod, kept}, "endpoint? put u@a kept eth0"},
 		"up to date":                             {[]step{setPod, kept, cached("u", true, "eth0")}, "leave"},
 		"up to date, but an update may land":     {[]step{statelessPod, plain, cached("u", false, "eth0"), inDoubt}, "put u@a stateless eth0"},
-		"an interface is missing":                {[]step{statelessPod, plain, journalHas(lease.Assigned, false, "net1"), cached("u", false, "eth0")}, "put u@a stateless eth0 net1"},
+		"an interface is missing":                {[]step{statelessPod, plain, journalHas(lessee.Assigned, false, "net1"), cached("u", false, "eth0")}, "put u@a stateless eth0 net1"},
 		"an interface too many":                  {[]step{statelessPod, plain, cached("u", false, "eth0", "net1")}, "put u@a stateless eth0"},
 		"the next pod has yet to ask for net1":   {[]step{setPod, twoNetworks, kept, cached("earlier", true, "eth0", "net1")}, "pod? put u@a kept eth0 net1"},
 		"the next pod has no net1":               {[]step{setPod, kept, cached("earlier", true, "eth0", "net1")}, "pod? put u@a kept eth0"},
@@ -188,7 +189,7 @@ func TestEndpointListsWhatTheJournalAssigns(t *testing.T) {
 }
 
 func TestEndpointLosesWhatItsPodDoesNotUse(t *testing.T) {
-	declines, elsewhere, cooling := annotated(identity.KeepAnnotation, "false"), runsWith("192.168.0.1"), journalHas(lease.Cooling, false, "eth0")
+	declines, elsewhere, cooling := annotated(identity.KeepAnnotation, "false"), runsWith("192.168.0.1"), journalHas(lessee.Cooling, false, "eth0")
 	claims{
 		"a pod declines the addresses of its name": {[]step{setPod, declines, cached("earlier", true, "eth0")}, "endpoint? pod? put u@a kept"},
 		"but is gone":                                    {[]step{setPod, declines, cached("earlier", true, "eth0"), func(s *scene) { s.podOnAPI = lease.PodAt{} }}, "endpoint? pod? leave"},
@@ -196,16 +197,16 @@ func TestEndpointLosesWhatItsPodDoesNotUse(t *testing.T) {
 		"the next pod has not started":                   {[]step{setPod, cached("earlier", true, "eth0")}, "leave"},
 		"a stateless pod has finished":                   {[]step{statelessPod, finished, cached("u", false, "eth0")}, "endpoint? remove"},
 		"it leaves, and has released its address":        {[]step{statelessPod, leaving, cooling, cached("u", false, "eth0")}, "remove"},
-		"it leaves, and may use one of another IPAM":     {[]step{statelessPod, leaving, cooling, cached("u", false, "eth0", "net1"), func(s *scene) { s.readiness = lease.ErrNotStarted }}, "leave"},
+		"it leaves, and may use one of another IPAM":     {[]step{statelessPod, leaving, cooling, cached("u", false, "eth0", "net1"), func(s *scene) { s.readiness = lessee.ErrNotStarted }}, "leave"},
 		"it leaves, and has ended":                       {[]step{statelessPod, leaving, finished, cached("u", false, "eth0", "net1")}, "remove"},
-		"the pod of a StatefulSet leaves":                {[]step{setPod, leaving, finished, journalHas(lease.Retained, true, "eth0"), cached("u", true, "eth0")}, "endpoint? leave"},
+		"the pod of a StatefulSet leaves":                {[]step{setPod, leaving, finished, journalHas(lessee.Retained, true, "eth0"), cached("u", true, "eth0")}, "endpoint? leave"},
 		"a stateless pod is bound to another node":       {[]step{cached("u", false, "eth0"), func(s *scene) { s.podOnAPI.Node = "b" }}, "pod? remove"},
 		"it is gone, so Kubernetes deletes the endpoint": {[]step{cached("u", false, "eth0"), func(s *scene) { s.podOnAPI = lease.PodAt{} }}, "pod? forget"},
 	}.check(t)
 }
 
 func TestMissingEndpointIsMadeAgain(t *testing.T) {
-	retained := journalHas(lease.Retained, true, "eth0")
+	retained := journalHas(lessee.Retained, true, "eth0")
 	earlierNode := func(s *scene) { s.block.Claim(lease.Node{Name: "a", UID: "earlier"}, 0b10) }
 	claims{
 		"from a retained address":                    {[]step{retained, pinned("eth0")}, "endpoint? block? put u@a kept eth0"},
@@ -220,14 +221,14 @@ func TestMissingEndpointIsMadeAgain(t *testing.T) {
 }
 
 func TestAddressStaysOnlyIfItIsBorneOut(t *testing.T) {
-	running := []step{setPod, annotated("k8s.v1.cni.cncf.io/networks", "lan"), runsWith("10.0.0.1"), journalHas(lease.Assigned, true, "eth0")}
+	running := []step{setPod, annotated("k8s.v1.cni.cncf.io/networks", "lan"), runsWith("10.0.0.1"), journalHas(lessee.Assigned, true, "eth0")}
 	with := func(more ...step) []step { return slices.Concat(running, more) }
 	both, requested := cached("u", true, "eth0", "net1"), func(s *scene) { s.stored.Requested = []netip.Addr{addrOf["net1"]} }
 	confirmed := func(s *scene) { s.confirmed = []netip.Addr{addrOf["net1"]} }
 	// The journal was lost while the endpoint listed net1, which the pod no longer has.
 	assumed := func(more ...step) []step {
-		return slices.Concat([]step{setPod, runsWith("10.0.0.1"), journalHas(lease.Assigned, true, "eth0"), journalHas(lease.Assigned, true, "net1"), both, func(s *scene) {
-			s.canSearchSandboxes, s.journal[1].Container = true, lease.UnknownSandbox
+		return slices.Concat([]step{setPod, runsWith("10.0.0.1"), journalHas(lessee.Assigned, true, "eth0"), journalHas(lessee.Assigned, true, "net1"), both, func(s *scene) {
+			s.canSearchSandboxes, s.journal[1].Container = true, lessee.UnknownSandbox
 		}}, more)
 	}
 	claims{
@@ -235,7 +236,7 @@ func TestAddressStaysOnlyIfItIsBorneOut(t *testing.T) {
 		"which is read once":                     {with(both, confirmed), "leave"},
 		"for each version":                       {with(cached("u", true, "net1"), confirmed), "endpoint? block? put u@a kept eth0"},
 		"a failed read holds up no other rule":   {with(cached("u", true, "net1"), fails("block")), "endpoint? block? put u@a kept eth0 net1 retry"},
-		"the journal shows it as released":       {[]step{statelessPod, journalHas(lease.Cooling, false, "eth0"), cached("u", false, "eth0")}, "endpoint? put u@a stateless"},
+		"the journal shows it as released":       {[]step{statelessPod, journalHas(lessee.Cooling, false, "eth0"), cached("u", false, "eth0")}, "endpoint? put u@a stateless"},
 		"a request that was granted":             {with(cached("", true, "net1"), requested, pinned("net1"), func(s *scene) { s.pod.Status.PodIP = "" }), "pod? block? put u@a kept eth0 net1"},
 		"a request that was not":                 {with(cached("", true, "net1"), requested, func(s *scene) { s.pod.Status.PodIP = "" }), "pod? block? put u@a kept eth0"},
 		"an assumed address that a sandbox has":  {assumed(func(s *scene) { s.sandboxes = []netip.Addr{addrOf["net1"]} }), "sandboxes? leave"},
@@ -250,7 +251,7 @@ func TestPeriodicCheckTrustsTheCache(t *testing.T) {
 		"a finished pod without an endpoint": {[]step{statelessPod, finished, on(periodic)}, "leave"},
 		"a finished pod with one":            {[]step{statelessPod, finished, cached("u", false, "eth0"), on(periodic)}, "remove"},
 		"a pod that another IPAM serves":     {[]step{setPod, runsWith("192.168.0.1"), on(periodic)}, "leave"},
-		"a pod between two sandboxes":        {[]step{setPod, journalHas(lease.Retained, true, "eth0"), cached("u", true, "eth0"), on(periodic)}, "leave"},
+		"a pod between two sandboxes":        {[]step{setPod, journalHas(lessee.Retained, true, "eth0"), cached("u", true, "eth0"), on(periodic)}, "leave"},
 		"a pod may wait for its own address": {[]step{setPod, annotated(identity.KeepAnnotation, "false"), on(periodic)}, "endpoint? leave"},
 	}.check(t)
 }

@@ -5,12 +5,13 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // ownerOf returns the owner for the SpiderEndpoint of the pod, whose first address has this journal entry. That is
 // the pod's present owner. But whether an address is pinned to a virtual machine or to a pod's name was decided at
 // its ADD, and the endpoint has to agree with the pin whatever a tenant writes into the pod later.
-func (f *facts) ownerOf(first *lease.Entry) (kind, name string, endsWith lease.Reference) {
+func (f *facts) ownerOf(first *lessee.Entry) (kind, name string, endsWith lease.Reference) {
 	kind, name = identity.TopOwner(f.pod)
 	if !first.Sticky {
 		return kind, name, lease.Reference{}
@@ -24,7 +25,7 @@ func (f *facts) ownerOf(first *lease.Entry) (kind, name string, endsWith lease.R
 
 // workloadKindAndName returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
 // a StatefulSet or a virtual machine.
-func workloadKindAndName(e *lease.Entry) (kind, name string) {
+func workloadKindAndName(e *lessee.Entry) (kind, name string) {
 	switch {
 	case e.BelongsToVirtualMachine():
 		return e.Kind, e.Pod

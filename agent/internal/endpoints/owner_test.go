@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
@@ -19,7 +20,7 @@ func TestEndpointAgreesWithThePinWhateverOwnerThePodGets(t *testing.T) {
 		{},
 	}
 	for _, kind := range []string{"", identity.KindMachine} {
-		pinned := lease.Entry{Namespace: "default", Pod: "web-0", Kind: kind, Sticky: true}
+		pinned := lessee.Entry{Namespace: "default", Pod: "web-0", Kind: kind, Sticky: true}
 		for _, owner := range owners {
 			for _, keep := range []string{"", "true", "false"} {
 				pod := &corev1.Pod{

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // cniAddProgress describes which of a pod's CNI ADDs have been answered. The pod's annotations are trusted here,
@@ -34,7 +35,7 @@ type cniAddProgress struct {
 	allNICsHaveAsked bool
 }
 
-func (f *facts) addProgress(entries []lease.Entry) *cniAddProgress {
+func (f *facts) addProgress(entries []lessee.Entry) *cniAddProgress {
 	pod := f.pod
 	s := &cniAddProgress{pod: pod, interfaces: holder.PodInterfaceNames(pod), missingAddresses: map[string]int{}}
 	s.mayLackGroupNetworks = pod.Annotations[nadv1.NetworkAttachmentAnnot] == "" && f.hasNetworkGroup != nil && f.hasNetworkGroup(pod.Namespace)

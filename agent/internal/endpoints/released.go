@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // ReportReleasedAddresses records an event on the pod for each kept address that a write has removed from its
@@ -19,7 +20,7 @@ func (w *Writer) ReportReleasedAddresses(was, is *lease.Endpoint) {
 		return
 	}
 	for _, a := range was.Addresses {
-		wasNeverUsed := func(e *lease.Entry) bool { return e.Addr == a.Addr && e.Ahead }
+		wasNeverUsed := func(e *lessee.Entry) bool { return e.Addr == a.Addr && e.Ahead }
 		if is.Has(a.Addr) || len(w.Lessee.Where(wasNeverUsed)) > 0 {
 			continue
 		}

@@ -6,18 +6,19 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // isPinnedHere reports whether a journal entry has an address that is kept for its name.
-func isPinnedHere(e *lease.Entry) bool {
-	return e.Sticky && (e.State == lease.Assigned || e.State == lease.Retained)
+func isPinnedHere(e *lessee.Entry) bool {
+	return e.Sticky && (e.State == lessee.Assigned || e.State == lessee.Retained)
 }
 
 // replayJournal writes the pinned addresses of the name into an endpoint that etcd has restored. The next pod with that
 // name may start on another node, which can find the addresses only through the SpiderEndpoint. Other nodes replay
 // their journals into it too, in any order, so what it has of a later pod stays.
 func (f *facts) replayJournal(d *draft) error {
-	entries := f.where(func(e *lease.Entry) bool {
+	entries := f.where(func(e *lessee.Entry) bool {
 		return isPinnedHere(e) && e.Namespace == f.namespace && e.Pod == f.name && e.PoolKnown()
 	})
 	if len(entries) == 0 {
@@ -88,11 +89,11 @@ func withAddress(list []lease.EndpointAddress, own lease.EndpointAddress) (merge
 
 // compareByUse puts retained addresses before assigned ones, and each by their time. The journal may still have an
 // address that was replaced, and the last entry of an interface counts unless the order of their pods says otherwise.
-func compareByUse(x, y lease.Entry) int {
+func compareByUse(x, y lessee.Entry) int {
 	switch {
 	case x.State == y.State:
 		return x.Since.Compare(y.Since)
-	case x.State == lease.Retained:
+	case x.State == lessee.Retained:
 		return -1
 	}
 	return 1

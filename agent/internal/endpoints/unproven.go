@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // dropUngranted removes the requests that were not granted from a draft that is to be written.
@@ -85,7 +86,7 @@ func (f *facts) dropAssumed(d *draft) error {
 		wasAnswered := f.isOfPod(j) && !j.SandboxUnknown()
 		return slices.Contains(assumed, a.Addr) && !wasAnswered && progress.podNoLongerNeedsAddress(&a)
 	})
-	d.unassign = slices.DeleteFunc(journal, func(j lease.Entry) bool {
+	d.unassign = slices.DeleteFunc(journal, func(j lessee.Entry) bool {
 		return !slices.Contains(assumed, j.Addr) || d.Has(j.Addr) || slices.Contains(found, j.Addr)
 	})
 	return nil
@@ -93,16 +94,16 @@ func (f *facts) dropAssumed(d *draft) error {
 
 // assumedAddresses returns the kept addresses of a pod that neither an ADD nor the pod's report shows. Only the pod's
 // entries in the journal still have those that an ADD has replaced.
-func (f *facts) assumedAddresses(d *draft, journal []lease.Entry) (assumed []netip.Addr) {
+func (f *facts) assumedAddresses(d *draft, journal []lessee.Entry) (assumed []netip.Addr) {
 	reported := lease.Endpoint{Addresses: cluster.ReportedAddresses(f.pod)}
 	for _, a := range d.Addresses {
-		if j := f.entryAt(a.Addr); !reported.Has(a.Addr) && (j.State != lease.Assigned || j.SandboxUnknown()) {
+		if j := f.entryAt(a.Addr); !reported.Has(a.Addr) && (j.State != lessee.Assigned || j.SandboxUnknown()) {
 			assumed = append(assumed, a.Addr)
 		}
 	}
 	for _, j := range journal {
-		replaces := func(other lease.Entry) bool { return other.Owner == j.Owner && other.Answered() }
-		if j.Sticky && j.Phase() == lease.PhaseSandboxUnknown && !reported.Has(j.Addr) && !d.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
+		replaces := func(other lessee.Entry) bool { return other.Owner == j.Owner && other.Answered() }
+		if j.Sticky && j.Phase() == lessee.PhaseSandboxUnknown && !reported.Has(j.Addr) && !d.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
 			assumed = append(assumed, j.Addr)
 		}
 	}
@@ -162,16 +163,16 @@ func (f *facts) mayListLostAddress(d *draft) bool {
 // addresses may still ask for any of them until it runs or ends.
 func (f *facts) fateByJournal(d *draft, a *lease.EndpointAddress) fate {
 	mayStillAsk := d.Sticky && f.pod.Status.PodIP == "" && !cluster.HasTerminalPhase(f.pod)
-	if !f.namesPod(&d.Endpoint) || mayStillAsk || errors.Is(f.readiness, lease.ErrNotStarted) {
+	if !f.namesPod(&d.Endpoint) || mayStillAsk || errors.Is(f.readiness, lessee.ErrNotStarted) {
 		return stays
 	}
 	e := f.entryAt(a.Addr)
 	isOwn := f.isOfPod(e) || e.Sticky && e.Identity().Same(identity.OfEndpoint(&d.Endpoint, a.Interface))
-	isHeld := e.State == lease.Assigned || e.State == lease.Retained || e.State == lease.Placing
+	isHeld := e.State == lessee.Assigned || e.State == lessee.Retained || e.State == lessee.Placing
 	_, lacksSandbox := cluster.NeedsNewSandbox(f.pod) // The pod's status still lists the addresses of the last one.
 	switch {
 	case isOwn && isHeld:
-	case !d.Sticky && (isHeld || e.State == lease.Cooling):
+	case !d.Sticky && (isHeld || e.State == lessee.Cooling):
 		return dropped
 	case d.action != put && slices.Contains(f.confirmed, a.Addr):
 	case f.isSurveyed(a.Addr), !d.Sticky && lacksSandbox:

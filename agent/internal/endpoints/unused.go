@@ -8,12 +8,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // dropDeclined removes the addresses of earlier pods from the SpiderEndpoint of a pod that keeps none.
 func (f *facts) dropDeclined(d *draft) error {
 	waits := len(f.entries) == 0 && cluster.AwaitsAddress(f.pod)
-	hasKept := slices.ContainsFunc(f.journal, func(e lease.Entry) bool { return e.Sticky && e.Owner.PodUID == identity.RuntimePodUID(f.pod) })
+	hasKept := slices.ContainsFunc(f.journal, func(e lessee.Entry) bool { return e.Sticky && e.Owner.PodUID == identity.RuntimePodUID(f.pod) })
 	if isWorthARead := waits || f.identities.MayInheritAddresses(f.pod); hasKept || !isWorthARead || !f.identities.DeclinesKeptAddresses(f.pod) {
 		return nil
 	}
@@ -53,16 +54,16 @@ func (f *facts) dropUnused(d *draft) error {
 		return err
 	}
 	progress, retained, isOfEarlierPod := f.addProgress(nil), f.retainedFor(f.name), !f.namesPod(&d.Endpoint)
-	isBetweenSandboxes := func(r lease.Entry) bool { return f.isOfPod(&r) }
+	isBetweenSandboxes := func(r lessee.Entry) bool { return f.isOfPod(&r) }
 	isUnused := func(a lease.EndpointAddress) bool {
 		mayBeUnused := isOfEarlierPod
-		if i := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr }); i >= 0 {
+		if i := slices.IndexFunc(retained, func(r lessee.Entry) bool { return r.Addr == a.Addr }); i >= 0 {
 			mayBeUnused = !isBetweenSandboxes(retained[i])
 		}
 		return mayBeUnused && progress.podNoLongerNeedsAddress(&a)
 	}
 	// The collector releases what an earlier pod has given up only once the endpoint names the present pod.
-	isGivenUp := func(r lease.Entry) bool {
+	isGivenUp := func(r lessee.Entry) bool {
 		return !r.BelongsToVirtualMachine() && !d.Has(r.Addr) && isUnused(toEndpointAddress(&r))
 	}
 	isEmptied := len(d.Addresses) == 0 && !slices.ContainsFunc(retained, isBetweenSandboxes) && !f.reportsUnrecordedAddress(&d.Endpoint)
@@ -110,7 +111,7 @@ func (f *facts) removeIfPodHasEnded(d *draft) error {
 	}
 	// Missing entries do not show that the pod has released its addresses, because it may have them from another IPAM
 	// or an earlier Node object.
-	cooling := f.where(func(e *lease.Entry) bool { return e.State == lease.Cooling && f.isOfPod(e) && d.Has(e.Addr) })
+	cooling := f.where(func(e *lessee.Entry) bool { return e.State == lessee.Cooling && f.isOfPod(e) && d.Has(e.Addr) })
 	if !d.Sticky && f.namesPod(&d.Endpoint) && (cluster.HasTerminalPhase(f.pod) || len(cooling) == len(d.Addresses)) {
 		d.action = remove
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Write reconciles the endpoint for a queue key with the journal.
@@ -156,7 +157,7 @@ func (w *Writer) gather(s subject, entry cacheEntry) *facts {
 	if f.pod = w.findPod(s.namespace, s.key); f.pod != nil {
 		f.id, uid = w.Identities.IdentityOf(f.pod), identity.RuntimePodUID(f.pod)
 	}
-	f.journal = w.Lessee.Where(func(e *lease.Entry) bool {
+	f.journal = w.Lessee.Where(func(e *lessee.Entry) bool {
 		isOfName := e.Namespace == s.namespace && (e.Pod == s.key || e.Bearer == s.key || e.Pod == s.name)
 		return isOfName || f.pod != nil && e.Owner.PodUID == uid || f.stored.Has(e.Addr)
 	})
@@ -170,7 +171,7 @@ func (w *Writer) findPod(namespace, name string) *corev1.Pod {
 		return pod
 	}
 	for _, e := range w.journalEntriesByName(namespace, name) {
-		if e.State != lease.Assigned || !e.BelongsToVirtualMachine() {
+		if e.State != lessee.Assigned || !e.BelongsToVirtualMachine() {
 			continue
 		}
 		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.RuntimePodUID(pod) == e.Owner.PodUID {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/journal"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/assignment"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestHistoryOfEachReleaseOpensWhole(t *testing.T) {
@@ -46,7 +46,7 @@ func TestHistoryOfEachReleaseOpensWhole(t *testing.T) {
 }
 
 // storedEntries reads a copy of a journal, because opening changes the file.
-func storedEntries(n *node, path string) []lease.Entry {
+func storedEntries(n *node, path string) []lessee.Entry {
 	content, err := os.ReadFile(path)
 	n.must(err)
 	path = filepath.Join(n.TempDir(), "journal.db")

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -42,7 +43,7 @@ type routedAddressClassifier struct {
 
 // newRoutedAddressClassifier reads the entries of the journal, and the pools. network is the name of the routed network.
 func newRoutedAddressClassifier(
-	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
+	entries []lessee.Entry, network string, pools []*v2beta1.SpiderIPPool,
 	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
 ) (u *routedAddressClassifier, err error) {
 	u = &routedAddressClassifier{onRoutedNetwork: make(map[netip.Addr]bool, len(entries)), poolAddrs: map[bool]*netipx.IPSet{}}

@@ -9,16 +9,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // entry is the journal's record of an address of a pod on a network.
-func entry(addr, network string) lease.Entry {
-	return lease.Entry{Addr: netip.MustParseAddr(addr), State: lease.Assigned, Network: network, Namespace: "default", Pod: "pod-of-" + network}
+func entry(addr, network string) lessee.Entry {
+	return lessee.Entry{Addr: netip.MustParseAddr(addr), State: lessee.Assigned, Network: network, Namespace: "default", Pod: "pod-of-" + network}
 }
 
 // useOf reads a journal in a cluster with a pool for each annotation: 10.6.1.0/24 is routed, 10.6.2.0/24 is
 // not, and 10.6.3.0/24 does not say.
-func useOf(t *testing.T, entries ...lease.Entry) *routedAddressClassifier {
+func useOf(t *testing.T, entries ...lessee.Entry) *routedAddressClassifier {
 	t.Helper()
 	var pools []*v2beta1.SpiderIPPool
 	for subnet, annotations := range map[string]map[string]string{

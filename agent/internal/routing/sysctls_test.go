@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // forwardingProc is a directory /proc in which ip_forward can be changed at any time.
@@ -59,9 +59,9 @@ func TestForwardingThatIsOffIsNamedWithinHalfAMinuteEachTime(t *testing.T) {
 
 func TestContainerGetsAttachmentsAndUnderlaysWhenTheyChange(t *testing.T) {
 	s, addr := NewDesiredStateSender("a"), netip.MustParseAddr("10.6.0.9")
-	entries := []lease.Entry{
-		{Addr: addr, State: lease.Assigned, Container: "c", Owner: lease.Owner{Interface: "net1"}, Netns: map[string]string{"c": "1/cni-1"}},
-		{Addr: addr.Next(), State: lease.Cooling, Container: "d", Netns: map[string]string{"d": "1/cni-2"}},
+	entries := []lessee.Entry{
+		{Addr: addr, State: lessee.Assigned, Container: "c", Owner: lessee.Owner{Interface: "net1"}, Netns: map[string]string{"c": "1/cni-1"}},
+		{Addr: addr.Next(), State: lessee.Cooling, Container: "d", Netns: map[string]string{"d": "1/cni-2"}},
 	}
 	pool := func(subnet, gateway string) *v2beta1.SpiderIPPool {
 		p := &v2beta1.SpiderIPPool{}

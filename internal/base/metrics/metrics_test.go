@@ -12,13 +12,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // TestManualListsEachMetricWithItsLabels compares docs/monitoring.md with all metrics of agents and controllers.
 func TestManualListsEachMetricWithItsLabels(t *testing.T) {
-	l, err := lease.New(lease.Config{Disk: leasetest.NewDisk(nil).Open(), Now: time.Now})
+	l, err := lessee.New(lessee.Config{Disk: leasetest.NewDisk(nil).Open(), Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

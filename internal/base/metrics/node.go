@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // These are the values of the label "reason" of holdfast_released_addresses_total that an agent reports.
@@ -90,7 +90,7 @@ func NewNode(registry prometheus.Registerer) *Node {
 // ObserveCNIRequest records the outcome and the duration of one CNI request on the agent's socket.
 func (m *Node) ObserveCNIRequest(path string, err error, took time.Duration) {
 	outcome := "ok"
-	if _, isExhausted := errors.AsType[*lease.ExhaustedError](err); isExhausted {
+	if _, isExhausted := errors.AsType[*lessee.ExhaustedError](err); isExhausted {
 		outcome = "exhausted"
 	} else if err != nil {
 		outcome = "error"
@@ -117,7 +117,7 @@ func (m *Node) CountAddressConflicts(outcome string, n int) {
 
 // CountReleasedAddresses counts the addresses that pods have released. It skips the addresses that stay
 // pinned for a later pod, as a StatefulSet's addresses do.
-func (m *Node) CountReleasedAddresses(reason string, released []lease.Entry) {
+func (m *Node) CountReleasedAddresses(reason string, released []lessee.Entry) {
 	for _, e := range released {
 		if !e.Sticky {
 			m.releasedByReason[reason].Inc()
@@ -126,15 +126,15 @@ func (m *Node) CountReleasedAddresses(reason string, released []lease.Entry) {
 }
 
 // TimeJournalWrites wraps disk so that the duration of each journal write is measured.
-func (m *Node) TimeJournalWrites(disk lease.Disk) lease.Disk { return timedDisk{disk, m.journalSync} }
+func (m *Node) TimeJournalWrites(disk lessee.Disk) lessee.Disk { return timedDisk{disk, m.journalSync} }
 
 type timedDisk struct {
-	lease.Disk
+	lessee.Disk
 	writeDuration prometheus.Observer
 }
 
 // Write writes to the journal and records how long that took.
-func (d timedDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
+func (d timedDisk) Write(puts []lessee.Entry, drops []netip.Addr) error {
 	defer prometheus.NewTimer(d.writeDuration).ObserveDuration()
 	return d.Disk.Write(puts, drops)
 }
@@ -142,11 +142,11 @@ func (d timedDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
 // RegisterLeaseMetrics registers the metrics that each scrape reads from l, which manages the node's leases.
 // They show the number of leased addresses by state, the changes of leases, and the time until which the node
 // may assign addresses.
-func (m *Node) RegisterLeaseMetrics(l *lease.Lessee) {
-	for change, count := range map[string]func(lease.Changes) int{
-		"claim":    func(c lease.Changes) int { return c.Claimed },
-		"takeover": func(c lease.Changes) int { return c.TakenOver },
-		"yield":    func(c lease.Changes) int { return c.Yielded },
+func (m *Node) RegisterLeaseMetrics(l *lessee.Lessee) {
+	for change, count := range map[string]func(lessee.Changes) int{
+		"claim":    func(c lessee.Changes) int { return c.Claimed },
+		"takeover": func(c lessee.Changes) int { return c.TakenOver },
+		"yield":    func(c lessee.Changes) int { return c.Yielded },
 	} {
 		m.registry.MustRegister(prometheus.NewCounterFunc(leaseChangesOpts(change),
 			func() float64 { return float64(count(l.Changes())) }))
@@ -155,15 +155,15 @@ func (m *Node) RegisterLeaseMetrics(l *lease.Lessee) {
 		Name: "holdfast_assigning_until_timestamp_seconds",
 		Help: "Until when the node may assign new addresses without hearing from the API server, in seconds since 1970; 0 before it may.",
 	}, func() float64 { return unixSeconds(l.TrustedUntil()) }))
-	countLeased := func(state lease.State, count func() int) {
+	countLeased := func(state lessee.State, count func() int) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name:        "holdfast_leased_addresses",
 			Help:        "Addresses leased to this node, by their state in the journal.",
 			ConstLabels: prometheus.Labels{"state": string(state)},
 		}, func() float64 { return float64(count()) }))
 	}
-	for _, state := range []lease.State{lease.Assigned, lease.Placing, lease.Retained, lease.Cooling, lease.Yielding} {
-		countLeased(state, func() int { return len(l.Where(func(e *lease.Entry) bool { return e.State == state })) })
+	for _, state := range []lessee.State{lessee.Assigned, lessee.Placing, lessee.Retained, lessee.Cooling, lessee.Yielding} {
+		countLeased(state, func() int { return len(l.Where(func(e *lessee.Entry) bool { return e.State == state })) })
 	}
 	countLeased("free", func() int { return len(l.Free()) })
 }

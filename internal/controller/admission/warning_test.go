@@ -100,12 +100,12 @@ func asJSON(t *testing.T, text string) string {
 // types are mistakes with quotes and brackets.
 func (s *server) types(t *testing.T, _ *server) {
 	for spec, want := range map[string][]string{
-		`{subnet: 10.32.0.0/24, ipVersion: "4"}`:                 {`spec.ipVersion in body must be of type integer`},
-		`{subnet: 10.32.0.0/24, ipVersion: "4", default: "yes"}`: {`spec.ipVersion in body must be of type integer`, `spec.default in body must be of type boolean`},
-		`{subnet: 10.32.0.0/24, ips: 10.32.0.1}`:                 {`spec.ips in body must be of type array`},
-		`{subnet: 10.32.0.0/24, routes: [{dst: 7, gw: 10.32.0.1}]}`:      {`spec.routes[0].dst in body must be of type string`},
-		`{subnet: 10.32.0.0/24, ipVersion: 5}`:                   {`spec.ipVersion: Unsupported value: 5`},
-		`{ips: [10.32.0.1]}`:                                     {`spec.subnet: Required value`},
+		`{subnet: 10.32.0.0/24, ipVersion: "4"}`:                    {`spec.ipVersion in body must be of type integer`},
+		`{subnet: 10.32.0.0/24, ipVersion: "4", default: "yes"}`:    {`spec.ipVersion in body must be of type integer`, `spec.default in body must be of type boolean`},
+		`{subnet: 10.32.0.0/24, ips: 10.32.0.1}`:                    {`spec.ips in body must be of type array`},
+		`{subnet: 10.32.0.0/24, routes: [{dst: 7, gw: 10.32.0.1}]}`: {`spec.routes[0].dst in body must be of type string`},
+		`{subnet: 10.32.0.0/24, ipVersion: 5}`:                      {`spec.ipVersion: Unsupported value: 5`},
+		`{ips: [10.32.0.1]}`:                                        {`spec.subnet: Required value`},
 	} {
 		client, _, plural := s.client("SpiderIPPool")
 		body := []byte(`{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderIPPool", "metadata": {"name": "typed"}, "spec": ` + asJSON(t, spec) + `}`)

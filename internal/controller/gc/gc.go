@@ -43,6 +43,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -139,7 +140,7 @@ func (r *reconciler) enqueueBlocksOfObject(index string, object metav1.Object, a
 func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	switch {
 	case b.Empty():
-		r.queue.AddAfter(checkBlock{name: b.Name, emptiedVersion: b.ResourceVersion}, lease.EmptyFor)
+		r.queue.AddAfter(checkBlock{name: b.Name, emptiedVersion: b.ResourceVersion}, lessee.EmptyFor)
 		return
 	case b.Err != nil:
 		r.queue.AddAfter(checkBlock{name: b.Name}, unneededAddressCheckDelay) // Reading the invalid block logs its error.

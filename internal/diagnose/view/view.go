@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Cluster holds what has been read of a cluster, which may be a part of each kind. A field is nil until its kind has been
@@ -65,7 +66,7 @@ type Endpoint struct {
 
 // JournalEntry is an entry of a node's journal, as `holdfast journal` prints it.
 type JournalEntry struct {
-	lease.Entry
+	lessee.Entry
 	FreeAt time.Time `json:"freeAt"`
 }
 

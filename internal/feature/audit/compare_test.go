@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // good is a cluster in order: web-0 runs on node a, web-1's pod is away and
@@ -29,14 +30,14 @@ func good() *stored {
 			{
 				Name: "a", UID: "node-a",
 				Namespaces: []NetworkNamespace{namespace("web-0", "pod-0", "10.6.0.1/16")},
-				Journal:    []lease.Entry{entry("web-0", "pod-0", "10.6.0.1", lease.Assigned)},
+				Journal:    []lessee.Entry{entry("web-0", "pod-0", "10.6.0.1", lessee.Assigned)},
 			},
 			{
 				Name: "b", UID: "node-b",
 				Namespaces: []NetworkNamespace{namespace("front", "pod-f", "10.6.0.3/16")},
-				Journal: []lease.Entry{
-					entry("web-1", "pod-1", "10.6.0.2", lease.Retained),
-					entry("front", "pod-f", "10.6.0.3", lease.Assigned),
+				Journal: []lessee.Entry{
+					entry("web-1", "pod-1", "10.6.0.2", lessee.Retained),
+					entry("front", "pod-f", "10.6.0.3", lessee.Assigned),
 				},
 			},
 		},
@@ -77,9 +78,9 @@ func namespace(pod, uid, address string) NetworkNamespace {
 	}
 }
 
-func entry(pod, uid, address string, state lease.State) lease.Entry {
-	return lease.Entry{
-		Addr: netip.MustParseAddr(address), State: state, Owner: lease.Owner{PodUID: uid, Interface: "eth0"},
+func entry(pod, uid, address string, state lessee.State) lessee.Entry {
+	return lessee.Entry{
+		Addr: netip.MustParseAddr(address), State: state, Owner: lessee.Owner{PodUID: uid, Interface: "eth0"},
 		Container: "sandbox-" + uid, Namespace: "ns", Pod: pod,
 	}
 }
@@ -146,7 +147,7 @@ func TestPodOfAnotherAddressManagerIsNoViolation(t *testing.T) {
 
 // takenOver leaves web-0 as a survey does: its address is pinned to its name, and has neither lease nor journal entry.
 func takenOver(s *stored) {
-	s.Nodes[0].Journal, s.Blocks[0].Spec.Leases = []lease.Entry{}, s.Blocks[0].Spec.Leases[1:]
+	s.Nodes[0].Journal, s.Blocks[0].Spec.Leases = []lessee.Entry{}, s.Blocks[0].Spec.Leases[1:]
 }
 
 func TestKeptAddressFromBeforeATakeoverIsNoViolation(t *testing.T) {
@@ -253,14 +254,14 @@ func breaches() []breach {
 		{"a running pod without address", "everything is seen", func(s *stored) { s.Nodes[0].Namespaces[0].Addresses = nil }},
 		{"a list that could not be read", "everything is seen", func(s *stored) { s.Unseen = []string{"pods: refused"} }},
 		{"one address assigned on two nodes", "one address, one assignment", func(s *stored) {
-			s.Nodes[1].Journal[0] = entry("web-0", "pod-0", "10.6.0.1", lease.Assigned)
+			s.Nodes[1].Journal[0] = entry("web-0", "pod-0", "10.6.0.1", lessee.Assigned)
 		}},
-		{"an address the journal does not know", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal = []lease.Entry{} }},
-		{"an address that the journal retains", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal[0].State = lease.Retained }},
+		{"an address the journal does not know", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal = []lessee.Entry{} }},
+		{"an address that the journal retains", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal[0].State = lessee.Retained }},
 		{"an address assigned to an earlier sandbox", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal[0].Container = "older" }},
 		{"an address assigned to an earlier pod", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal[0].Owner.PodUID = "older" }},
 		{"an assignment that no pod has", "an assigned address is a pod's", func(s *stored) {
-			s.Nodes[1].Journal = append(s.Nodes[1].Journal, entry("gone", "pod-g", "10.6.0.4", lease.Assigned))
+			s.Nodes[1].Journal = append(s.Nodes[1].Journal, entry("gone", "pod-g", "10.6.0.4", lessee.Assigned))
 		}},
 		{"a journal that speaks of an unleased address", "a journal speaks of leased addresses", func(s *stored) {
 			s.Blocks[0].Spec.Leases = s.Blocks[0].Spec.Leases[:1]

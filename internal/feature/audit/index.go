@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // indexedSnapshot is a Snapshot with indexes, in which the consistency checks look up objects.
@@ -140,7 +141,7 @@ func (v *indexedSnapshot) withOnlyHoldfastAddresses(n *NetworkNamespace) *Networ
 // isEntryForDRANETNIC reports whether the journal entry is for a NIC of DRANET, the network driver for
 // Dynamic Resource Allocation. Such an entry has neither a sandbox nor a link name, because DRANET does not
 // know them when it requests the address.
-func isEntryForDRANETNIC(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
+func isEntryForDRANETNIC(e *lessee.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
 
 func (v *indexedSnapshot) isInPoolOrLeased(addr netip.Addr) bool {
 	_, leased := v.BlockOf(addr).LesseeOf(addr)
@@ -170,9 +171,9 @@ func (v *indexedSnapshot) addressesKeptForPodName(namespace, pod string) bool {
 	return keep.Decide(pin, "", f).Lasts()
 }
 
-func (n *Host) assignedJournalEntries(yield func(*lease.Entry) bool) {
+func (n *Host) assignedJournalEntries(yield func(*lessee.Entry) bool) {
 	for i := range n.Journal {
-		if n.Journal[i].State == lease.Assigned && !yield(&n.Journal[i]) {
+		if n.Journal[i].State == lessee.Assigned && !yield(&n.Journal[i]) {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // checkPodAddressesAssigned checks that the journal of a pod's node assigns each of the pod's addresses to
@@ -18,13 +19,13 @@ func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 			ns := v.withOnlyHoldfastAddresses(&n.Namespaces[j])
 			for _, a := range ns.Addresses {
 				addr := a.Prefix.Addr()
-				i := slices.IndexFunc(n.Journal, func(e lease.Entry) bool { return e.Addr == addr })
+				i := slices.IndexFunc(n.Journal, func(e lessee.Entry) bool { return e.Addr == addr })
 				if i < 0 && v.isKeptFromBeforeTakeover(addr, ns, n.UID) {
 					continue
 				}
 				if i < 0 {
 					report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
-				} else if e := &n.Journal[i]; e.State != lease.Assigned {
+				} else if e := &n.Journal[i]; e.State != lessee.Assigned {
 					report("%s has %s on %s, and the journal of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
 				} else if e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || entryNamesDifferentSandbox(e, ns) {
 					report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
@@ -50,7 +51,7 @@ func (v *indexedSnapshot) isKeptFromBeforeTakeover(addr netip.Addr, ns *NetworkN
 
 // entryNamesDifferentSandbox reports whether the journal entry and the network namespace belong to different pod
 // sandboxes. It returns false if the sandbox of either is unknown.
-func entryNamesDifferentSandbox(e *lease.Entry, ns *NetworkNamespace) bool {
+func entryNamesDifferentSandbox(e *lessee.Entry, ns *NetworkNamespace) bool {
 	return e.Container != ns.Sandbox && !ns.FromStatus && !isEntryForDRANETNIC(e)
 }
 
@@ -65,7 +66,7 @@ func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
 	}
 }
 
-func (n *Host) podHasAssignedAddress(e *lease.Entry) bool {
+func (n *Host) podHasAssignedAddress(e *lessee.Entry) bool {
 	for _, ns := range n.Namespaces {
 		if ns.FromStatus && ns.PodUID == e.Owner.PodUID {
 			return true // The pod's status may not list the address yet.

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Snapshot holds all address records of a cluster: API objects, journals and the pods' network namespaces.
@@ -59,7 +59,7 @@ type Host struct {
 	// Namespaces are the network namespaces on the node. Nil means that the node did not answer.
 	Namespaces []NetworkNamespace
 	// Journal is the journal of the node's agent. Nil means that the agent did not answer.
-	Journal []lease.Entry
+	Journal []lessee.Entry
 }
 
 // NetworkNamespace is a network namespace of a pod sandbox.

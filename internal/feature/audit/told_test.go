@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // fromStatus returns the snapshot of good as an operator sees it: pod status replaces the kernel's addresses.
@@ -33,7 +34,7 @@ func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
 			s.Pods = append(s.Pods, pod("old", "pod-o", "a", "10.6.0.8"), pod("twin", "pod-t", "b", "10.6.0.8"))
 			s.pin(v1alpha1.Pin{Address: "10.6.0.8", Pod: "ns/old", Interface: "pods:several", Kind: lease.KindPod})
 		}},
-		{"a pod without assignment", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal = []lease.Entry{} }},
+		{"a pod without assignment", "a pod's address is assigned to it", func(s *stored) { s.Nodes[0].Journal = []lessee.Entry{} }},
 		{"an assignment without pod", "an assigned address is a pod's", func(s *stored) { s.Pods = s.Pods[1:] }},
 		{"a pod without endpoint", "a pod has an endpoint that agrees", func(s *stored) { s.Endpoints = s.Endpoints[1:] }},
 	} {
@@ -66,7 +67,7 @@ func TestVirtualMachineMigratesWithoutViolation(t *testing.T) {
 	s := fromStatus()
 	const machine = "VirtualMachineInstance"
 	s.Pods[0], s.Pods[1] = pod("source", "pod-0", "a", "10.6.0.1", machine, "db"), pod("target", "pod-f", "b", "10.6.0.1", machine, "db")
-	s.Nodes[1].Journal = []lease.Entry{entry("db", "pod-f", "10.6.0.1", lease.Assigned)}
+	s.Nodes[1].Journal = []lessee.Entry{entry("db", "pod-f", "10.6.0.1", lessee.Assigned)}
 	s.Nodes[0].Journal[0].Moved = true
 	s.Endpoints = []*v2beta1.SpiderEndpoint{endpoint("db", "pod-f", "b", machine, "10.6.0.1/16")}
 	s.Blocks[0].Spec.Leases = []v1alpha1.Lease{{Node: "b", NodeUID: "node-b", Addresses: []string{"10.6.0.1"}}}

@@ -27,7 +27,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // logs keeps what is logged.
@@ -85,7 +85,7 @@ func (s *spiderpool) violations(t *testing.T) (found string) {
 	}
 	snapshot.SetHostsFromPodStatus()
 	for i := range snapshot.Hosts {
-		snapshot.Hosts[i].Journal = []lease.Entry{}
+		snapshot.Hosts[i].Journal = []lessee.Entry{}
 	}
 	for _, v := range audit.FindViolations(snapshot) {
 		found += v.String() + "\n"

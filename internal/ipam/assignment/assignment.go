@@ -95,7 +95,7 @@ func FormatOwner(kind, name string) string {
 	return kind + "/" + name
 }
 
-// DecodePool returns the name of the pool in [lease.Entry.Detail], or "" if the pool is unknown.
+// DecodePool returns the name of the pool in [lessee.Entry.Detail], or "" if the pool is unknown.
 func DecodePool(detail json.RawMessage) string {
 	config, _ := cluster.DecodeAddressConfig(detail) // An error comes with the zero value.
 	return config.Pool

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // JournalRebuilder rebuilds the lost journal of a node from the status and the SpiderEndpoints of the node's
@@ -35,7 +36,7 @@ type JournalRebuilder struct {
 
 // journalEntryCandidate is a possible journal entry for an address that a pod's status or SpiderEndpoint lists.
 type journalEntryCandidate struct {
-	entry    lease.Entry
+	entry    lessee.Entry
 	evidence Evidence
 	// listed is set if the pod's status names the address, even if the pod has no sandbox.
 	listed bool
@@ -91,7 +92,7 @@ func (j *JournalRebuilder) ConflictingEvidence() iter.Seq[*Evidence] {
 
 // Entries returns one journal entry for each address in use. If several pods appear to have an address,
 // [CompareCredibility] picks the pod.
-func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
+func (j *JournalRebuilder) Entries() (entries []lessee.Entry) {
 	slices.SortStableFunc(j.all, func(x, y journalEntryCandidate) int {
 		return cmp.Or(x.entry.Addr.Compare(y.entry.Addr), CompareCredibility(x.evidence, y.evidence))
 	})
@@ -105,7 +106,7 @@ func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
 
 // hasMigrationTakenLease reports whether the pin of an address records the entry's pod, although the lease has left
 // the pod's node. The node needs the entry to take the lease back if the migration fails.
-func (j *JournalRebuilder) hasMigrationTakenLease(e *lease.Entry) bool {
+func (j *JournalRebuilder) hasMigrationTakenLease(e *lessee.Entry) bool {
 	return slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
 		pin, _ := b.PinAt(e.Addr)
 		lessee, _ := b.LesseeOf(e.Addr)
@@ -185,17 +186,17 @@ func demoteEarlierSandboxAddresses(podCandidates []journalEntryCandidate) {
 
 // NewJournalEntry returns a journal entry that assigns an address to a pod. The entry's sandbox ID is set to
 // unknown.
-func NewJournalEntry(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lease.Entry {
-	return lease.Entry{
-		Addr: addr, State: lease.Assigned, Since: now,
-		Owner: lease.Owner{PodUID: identity.RuntimePodUID(pod), Interface: ifname}, Container: lease.UnknownSandbox,
+func NewJournalEntry(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lessee.Entry {
+	return lessee.Entry{
+		Addr: addr, State: lessee.Assigned, Since: now,
+		Owner: lessee.Owner{PodUID: identity.RuntimePodUID(pod), Interface: ifname}, Container: lessee.UnknownSandbox,
 		Namespace: pod.Namespace, Pod: id.Name, Kind: id.Kind, Bearer: id.Pod, Sticky: id.Sticky, EndsWith: id.EndsWith,
 	}
 }
 
 // matchOwnerToPin corrects whom the journal entry assigns its address to, so that the entry agrees with the
 // address's pin. The pin decides, because the pod's labels and owners may have changed since the pod got the
-// address. Without a pin, the address ends with the pod: either it always did, or [lease.Lessee.Adopt] has
+// address. Without a pin, the address ends with the pod: either it always did, or [lessee.Lessee.Adopt] has
 // not pinned it yet. An address pinned to a virtual machine needs no entry, because the pin records the pod.
 func (c *journalEntryCandidate) matchOwnerToPin(pod *corev1.Pod, blocks []lease.Block) {
 	isPodsOwn := c.listed || c.endsWithPod
@@ -214,7 +215,7 @@ func (c *journalEntryCandidate) matchOwnerToPin(pod *corev1.Pod, blocks []lease.
 // EntryAgreesWithPins reports whether a journal entry agrees with the pins in blocks. An address that
 // outlives its pod must be pinned to the entry's pod name or virtual machine. Any other address must have no
 // pin that outlives a pod. The result is false if no block contains the address.
-func EntryAgreesWithPins(e *lease.Entry, blocks []lease.Block) bool {
+func EntryAgreesWithPins(e *lessee.Entry, blocks []lease.Block) bool {
 	for i := range blocks {
 		if blocks[i].Prefix().Contains(e.Addr) {
 			pin, pinned := blocks[i].PinAt(e.Addr)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // anyJournal returns a Journal in which each address is one of a pool.
@@ -22,7 +23,7 @@ func anyJournal() *JournalRebuilder {
 
 func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
 	tell := func(ifname, addr string, status, detail bool) journalEntryCandidate {
-		r := journalEntryCandidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, evidence: Evidence{InStatus: status}}
+		r := journalEntryCandidate{entry: lessee.Entry{Addr: netip.MustParseAddr(addr), Owner: lessee.Owner{PodUID: "u", Interface: ifname}}, evidence: Evidence{InStatus: status}}
 		if detail {
 			r.entry.Detail = json.RawMessage(`{}`)
 		}
@@ -114,8 +115,8 @@ func TestOfTwoPodsOfALostJournalTheOneThatLostItsSandboxGivesWay(t *testing.T) {
 		"it has lost it, the other says so": {true, true, "second"},
 	} {
 		j := JournalRebuilder{all: []journalEntryCandidate{
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, evidence: Evidence{InStatus: !test.last, Version: "9"}},
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, evidence: Evidence{InStatus: test.status, Version: "10"}},
+			{entry: lessee.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, evidence: Evidence{InStatus: !test.last, Version: "9"}},
+			{entry: lessee.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, evidence: Evidence{InStatus: test.status, Version: "10"}},
 		}}
 		if got := j.Entries(); len(got) != 1 || got[0].Pod != test.want {
 			t.Errorf("%s: the entries are %+v, want one of the %s", name, got, test.want)
@@ -144,8 +145,8 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c := journalEntryCandidate{endsWithPod: test.plain, listed: test.status, entry: lease.Entry{
-			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
+		c := journalEntryCandidate{endsWithPod: test.plain, listed: test.status, entry: lessee.Entry{
+			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lessee.Owner{PodUID: "u", Interface: "eth0"},
 		}}
 		c.matchOwnerToPin(&corev1.Pod{Name: "web-0"}, []lease.Block{b})
 		if got := EntryAgreesWithPins(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {

@@ -13,7 +13,7 @@ import (
 )
 
 // AddressConfig is the pool, gateway and routes that are stored with an address, and that a CNI ADD returns.
-// Package lease stores the encoded form with each address of a [lease.Entry] or a [lease.Endpoint], and the
+// Package lease stores the encoded form with each address of a [lessee.Entry] or a [lease.Endpoint], and the
 // pod's SpiderEndpoint shows the values. A pod keeps the values from the creation of its sandbox. A change to
 // the pool reaches only pods that are created later, including pods that inherit the address of an earlier
 // pod.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -27,8 +27,8 @@ const (
 func IsInterface(ifname string) bool { return strings.HasPrefix(ifname, InterfaceNamePrefix) }
 
 // HasAnsweredNIC reports whether one of a pod's journal entries has answered a request for a NIC.
-func HasAnsweredNIC(entries []lease.Entry) bool {
-	return slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Answered() && IsInterface(e.Owner.Interface) })
+func HasAnsweredNIC(entries []lessee.Entry) bool {
+	return slices.ContainsFunc(entries, func(e lessee.Entry) bool { return e.Answered() && IsInterface(e.Owner.Interface) })
 }
 
 // InterfaceName returns the interface name of a NIC, dra:RESOURCECLAIM/REQUEST. A name that is too long is

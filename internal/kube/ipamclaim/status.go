@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // These are the condition type of an IPAMClaim and its reasons, spelled as in OVN-Kubernetes.
@@ -80,10 +81,10 @@ func (s Status) WithAssignedAddresses(pod string, prefixes []netip.Prefix) Statu
 // WithAllocationFailure returns the status of an IPAMClaim after the CNI ADD of a pod has failed.
 func (s Status) WithAllocationFailure(pod string, err error) Status {
 	reason := reasonInternalError
-	if _, ok := errors.AsType[*lease.ExhaustedError](err); ok {
+	if _, ok := errors.AsType[*lessee.ExhaustedError](err); ok {
 		reason = reasonSubnetExhausted
 	}
-	if _, ok := errors.AsType[*lease.TakenError](err); ok {
+	if _, ok := errors.AsType[*lessee.TakenError](err); ok {
 		reason = reasonAddressConflict
 	}
 	return s.withAllocatedCondition(metav1.ConditionFalse, reason, fmt.Sprintf("pod %s: %.2000v", pod, err))

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 func TestStatusGetsTheAddressesThatItLacksAndLosesNone(t *testing.T) {
@@ -27,7 +27,7 @@ func TestStatusGetsTheAddressesThatItLacksAndLosesNone(t *testing.T) {
 
 func TestRefusalHasTheReasonsOfOVNKubernetes(t *testing.T) {
 	for want, err := range map[string]error{
-		"SubnetExhausted": &lease.ExhaustedError{}, "IPAddressConflict": &lease.TakenError{}, "InternalError": errors.New("other"),
+		"SubnetExhausted": &lessee.ExhaustedError{}, "IPAddressConflict": &lessee.TakenError{}, "InternalError": errors.New("other"),
 	} {
 		s := Status{}.WithAllocationFailure("pod", fmt.Errorf("%w: remedy", err))
 		if c := s.Conditions[0]; c.Reason != want || c.Status != "False" || s.IPs == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // After a restore of etcd, a block has leases and pins of an earlier time. Its addresses are in use by
@@ -17,21 +18,21 @@ func TestAgentMayRestateItsJournal(t *testing.T) {
 	if _, err := cluster.PutBlock(t.Context(), restored); err != nil {
 		t.Fatal(err)
 	}
-	var journal []lease.Entry
+	var journal []lessee.Entry
 	for _, o := range []int{ownPinned, ownMarked, othersPinned, othersMarked, pinned, ofPod, free} {
 		id := web(o)
 		if o != othersPinned && o != othersMarked { // these two have moved here
 			id = web(100 + o)
 		}
-		journal = append(journal, lease.Entry{
-			Addr: restored.Addr(o), State: lease.Assigned, Since: time.Now(), Owner: lease.Owner{PodUID: id.Pod, Interface: id.Interface},
+		journal = append(journal, lessee.Entry{
+			Addr: restored.Addr(o), State: lessee.Assigned, Since: time.Now(), Owner: lessee.Owner{PodUID: id.Pod, Interface: id.Interface},
 			Container: "c", Namespace: id.Namespace, Pod: id.Pod, Sticky: true,
 		})
 	}
 	if err := disk.Open().Write(journal, nil); err != nil {
 		t.Fatal(err)
 	}
-	a, err := lease.New(lease.Config{Node: self(), Cluster: cluster, Disk: disk.Open(), Now: time.Now})
+	a, err := lessee.New(lessee.Config{Node: self(), Cluster: cluster, Disk: disk.Open(), Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // releasePlan says what the release of an address does. A dry run and the real one have the same plan.
@@ -160,7 +161,7 @@ func othersInJournal(journal []view.JournalEntry, addr netip.Addr) (others []str
 	if i < 0 {
 		return nil, reader.ErrChanged
 	}
-	hasPod := func(e *view.JournalEntry) bool { return e.State == lease.Assigned || e.State == lease.Placing }
+	hasPod := func(e *view.JournalEntry) bool { return e.State == lessee.Assigned || e.State == lessee.Placing }
 	for _, e := range journal {
 		if e.Addr != addr && e.Owner.PodUID == journal[i].Owner.PodUID && hasPod(&e) && hasPod(&journal[i]) {
 			others = append(others, fmt.Sprintf("%s (%s)", e.Addr, e.Owner.Interface))

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // AddressState says how an address is used.
@@ -216,7 +217,7 @@ func namesOfPoolsOffering(pools []view.Pool, addr netip.Addr) (names []string) {
 func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *view.JournalEntry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
-	case lease.Assigned:
+	case lessee.Assigned:
 		a.State = AssignedToPod
 		owner := e.Identity().Holder()
 		if !e.Sticky {
@@ -226,18 +227,18 @@ func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *view.JournalE
 		if e.Prepared() {
 			a.State = AwaitingPodStart
 		}
-	case lease.Placing:
+	case lessee.Placing:
 		a.State = AwaitingPodStart
 		v.fillAddressOwner(a, e.Identity().Holder())
-	case lease.Retained:
+	case lessee.Retained:
 		a.State = KeptForOwnersNextPod
 		v.fillAddressOwner(a, e.Identity().Holder())
-	case lease.Cooling:
+	case lessee.Cooling:
 		a.State, a.Since, a.Until, a.KeptBy = CoolingDown, e.Began, e.FreeAt, "the cool-down after its last pod"
 		if e.InConflict() {
 			a.State, a.KeptBy = UsedByExternalHost, describeExternalHost(e.UsedBy)
 		}
-	case lease.Yielding:
+	case lessee.Yielding:
 		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", which is giving up its lease"
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // AuditRecords are the address records of the whole cluster. The field Unseen lists those that could not be read.
@@ -126,14 +126,14 @@ func (b *auditBuilder) addJournals(ctx context.Context) {
 		case needsAgent()[n.Name]:
 			b.recordUnseen(fmt.Errorf("node %s has no agent: kubectl holdfast status says why", n.Name))
 		case !leases[n.UID]:
-			n.Journal = []lease.Entry{}
+			n.Journal = []lessee.Entry{}
 		}
 	}
 	b.forEachAgent(ctx, asked, func(ctx context.Context, agent *corev1.Pod) {
 		entries, err := b.fetchJournalUnlessTimedOutBefore(ctx, agent)
 		if b.recordUnseen(err); err == nil {
 			n := byName[agent.Spec.NodeName]
-			n.Journal = make([]lease.Entry, len(entries))
+			n.Journal = make([]lessee.Entry, len(entries))
 			for i, e := range entries {
 				n.Journal[i] = e.Entry
 			}

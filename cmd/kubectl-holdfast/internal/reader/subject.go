@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // RecordsOfAddress returns the records of one address. If the operator may not read IPBlocks, it searches the
@@ -272,7 +273,7 @@ func (l *addressRecordsLoader) collectPodAddresses(pods []*corev1.Pod) {
 	}
 	for _, pod := range pods {
 		for _, e := range l.found.Journals[pod.Spec.NodeName] {
-			inUse := e.State == lease.Assigned || e.State == lease.Placing
+			inUse := e.State == lessee.Assigned || e.State == lessee.Placing
 			if e.Owner.PodUID == identity.RuntimePodUID(pod) && inUse {
 				add(e.Addr)
 			}

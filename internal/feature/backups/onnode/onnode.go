@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Velero restores pods, then endpoints, then StatefulSets. So a restored pod without a network status waits for its
@@ -81,7 +82,7 @@ type restoration struct {
 // Drop gives up an earlier address that is taken, or that its pool has not got.
 func (x *restoration) Drop(failure error) bool {
 	var addr netip.Addr
-	taken, isTaken := errors.AsType[*lease.TakenError](failure)
+	taken, isTaken := errors.AsType[*lessee.TakenError](failure)
 	if isTaken {
 		addr = taken.Addr
 	} else if missing, ok := errors.AsType[*notInPoolYetError](failure); ok {
@@ -214,7 +215,7 @@ func (x *restoration) Choose(context.Context) error {
 			x.notRestored[addr] = "the pod asks for a static address"
 			continue
 		}
-		if slices.ContainsFunc(slices.Concat(r.Families...), func(p lease.Pool) bool { return p.Ranges.Contains(addr) }) {
+		if slices.ContainsFunc(slices.Concat(r.Families...), func(p lessee.Pool) bool { return p.Ranges.Contains(addr) }) {
 			r.Chosen = append(r.Chosen, addr)
 		} else if err := x.refuseEarlierAddress(addr); err != nil {
 			return err
@@ -255,14 +256,14 @@ func (x *restoration) refuseEarlierAddress(addr netip.Addr) error {
 	return nil
 }
 
-func identityOfRequest(r *lease.Request) lease.Identity {
+func identityOfRequest(r *lessee.Request) lease.Identity {
 	return lease.Identity{Namespace: r.Namespace, Pod: r.Pod, Interface: r.Owner.Interface, Kind: r.Kind}
 }
 
 // explainIfTaken names the other holder of an address, so that the pod does not wait for it. The result is empty if the
 // address may be free. If the address is kept for the name of an operator's pod, which Velero restores without its owner,
 // explainIfTaken makes the request sticky.
-func (f *Feature) explainIfTaken(ctx context.Context, r *lease.Request, addr netip.Addr) (reason string, err error) {
+func (f *Feature) explainIfTaken(ctx context.Context, r *lessee.Request, addr netip.Addr) (reason string, err error) {
 	b, err := f.Cluster.Block(ctx, lease.Name(lease.BlockOf(addr)))
 	if err != nil {
 		return "", cluster.IgnoreNotFound(err)
@@ -271,7 +272,7 @@ func (f *Feature) explainIfTaken(ctx context.Context, r *lease.Request, addr net
 	pin, pinned := b.PinAt(addr)
 	isOwnPin := pinned && pin.Identity.Same(id)
 	if isOwnPin {
-		r.Sticky = r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lease.Entry) bool { return !e.Sticky })
+		r.Sticky = r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lessee.Entry) bool { return !e.Sticky })
 	}
 	lessee, leased := b.LesseeOf(addr)
 	switch {
@@ -297,7 +298,7 @@ func (f *Feature) explainIfTaken(ctx context.Context, r *lease.Request, addr net
 }
 
 // Report records an event on the pod for each earlier address that the interface did not get.
-func (x *restoration) Report(got []lease.Entry, err error) {
+func (x *restoration) Report(got []lessee.Entry, err error) {
 	if err != nil {
 		return
 	}
@@ -309,7 +310,7 @@ func (x *restoration) Report(got []lease.Entry, err error) {
 		warn("the pod's earlier addresses are unknown: it was restored without Multus' network status, and its SpiderEndpoint has not come")
 	}
 	for _, was := range x.earlier {
-		if !slices.ContainsFunc(got, func(e lease.Entry) bool { return e.Addr == was.Addr }) {
+		if !slices.ContainsFunc(got, func(e lessee.Entry) bool { return e.Addr == was.Addr }) {
 			warn("%s does not get its earlier address %s: %s", was.Interface, was.Addr,
 				cmp.Or(x.Kept[was.Addr], x.notRestored[was.Addr], "another address is kept for the pod's name"))
 		}

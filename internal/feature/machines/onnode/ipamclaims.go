@@ -25,7 +25,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 const (
@@ -53,7 +53,7 @@ type trackedIPAMClaim struct {
 func (f *Feature) withTrackedIPAMClaim(pod *selection.Pod, ifname string, change func(*trackedIPAMClaim)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
+	owner := lessee.Owner{PodUID: pod.UID, Interface: ifname}
 	state := f.states[owner]
 	change(&state)
 	f.states[owner] = state
@@ -74,7 +74,7 @@ func (f *Feature) recordAddResultAfter(delay time.Duration, pod *selection.Pod, 
 func (f *Feature) forgetPod(pod *corev1.Pod) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
+	maps.DeleteFunc(f.states, func(o lessee.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
 }
 
 // ofInterface returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
@@ -192,8 +192,8 @@ func (f *Feature) writeStatusIfDue(ctx context.Context, pod *selection.Pod, ifna
 	if !due || !cluster.WouldRecreateSandbox(pod.Object) {
 		return nil
 	}
-	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	assigned, err := agentapi.AssignedConfigs(f.Lessee, func(e *lease.Entry) bool {
+	owner := lessee.Owner{PodUID: pod.UID, Interface: ifname}
+	assigned, err := agentapi.AssignedConfigs(f.Lessee, func(e *lessee.Entry) bool {
 		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil

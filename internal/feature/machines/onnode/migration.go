@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // failedMigrationCheckPeriod is how often the source node of a live migration checks whether the virtual machine's
@@ -25,7 +26,7 @@ const failedMigrationCheckPeriod = 5 * time.Second
 // then point to this node again. No API request is made unless a virtual machine is migrating away from this
 // node.
 func (f *Feature) ReclaimAfterFailedMigration(ctx context.Context) (err error) {
-	hasMigrated := func(e *lease.Entry) bool {
+	hasMigrated := func(e *lessee.Entry) bool {
 		return e.Moved && e.InUse() && e.Identity().Holder().Kind == lease.HolderMachine
 	}
 	stays := map[*corev1.Pod]bool{}
@@ -53,12 +54,12 @@ func (f *Feature) ReclaimAfterFailedMigration(ctx context.Context) (err error) {
 // mayGuestUseAddressesElsewhere reports whether a migrating guest may already use one of the entries' addresses
 // in its old pod. That applies only to the target pod of a live migration, and not to an interface that the
 // migration plugs in or moves to another network.
-func (f *Feature) mayGuestUseAddressesElsewhere(pod *selection.Pod, entries []lease.Entry) bool {
+func (f *Feature) mayGuestUseAddressesElsewhere(pod *selection.Pod, entries []lessee.Entry) bool {
 	if !pod.IsMigrationTarget || pod.IsMigrationReceiver {
 		return pod.IsMigrationTarget
 	}
 	// The machine has had an annotated address since its start.
-	return slices.ContainsFunc(entries, func(e lease.Entry) bool { return !f.Lessee.IsOnlyBearer(&e) || pod.AnnotatesAddress(e.Addr) })
+	return slices.ContainsFunc(entries, func(e lessee.Entry) bool { return !f.Lessee.IsOnlyBearer(&e) || pod.AnnotatesAddress(e.Addr) })
 }
 
 // refuseGuestWithUnknownAddress returns an error if a guest migrates in from another virtual machine, and no static

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Feature serves the pods of virtual machines, and other pods with IPAMClaims.
@@ -34,13 +34,13 @@ type Feature struct {
 	reads chan struct{}
 	// mu guards states, and is not held during a request. A record stays until its pod is deleted.
 	mu     sync.Mutex
-	states map[lease.Owner]trackedIPAMClaim
+	states map[lessee.Owner]trackedIPAMClaim
 }
 
 // New returns the feature.
 func New(parts *agentapi.Parts) *Feature {
 	return &Feature{
-		Parts: parts, wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{},
+		Parts: parts, wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lessee.Owner]trackedIPAMClaim{},
 	}
 }
 
@@ -89,9 +89,9 @@ func (x *guest) Choose(ctx context.Context) error {
 	return nil
 }
 
-func (x *guest) Report(entries []lease.Entry, err error) {
+func (x *guest) Report(entries []lessee.Entry, err error) {
 	var delay time.Duration
-	if slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Origin == lease.OriginPicked }) {
+	if slices.ContainsFunc(entries, func(e lessee.Entry) bool { return e.Origin == lessee.OriginPicked }) {
 		delay = probeTime
 	}
 	x.feature.recordAddResultAfter(delay, x.Pod, x.CNI.Interface, err)
@@ -99,7 +99,7 @@ func (x *guest) Report(entries []lease.Entry, err error) {
 
 // Amend says whether the interface belongs to a guest. One that a migrating guest already uses gets no address probes:
 // they would find the guest itself, or draw its traffic to this node.
-func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry, result *cni.AddResult) (err error) {
+func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lessee.Entry, result *cni.AddResult) (err error) {
 	if f.mayGuestUseAddressesElsewhere(pod, entries) {
 		result.SkipProbes()
 	}

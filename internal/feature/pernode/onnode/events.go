@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // warnIfRenumberedUnderPods records events on the Node and on its pods if these pods have addresses of a part
@@ -23,7 +23,7 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 	var pods []string
 	var firstPart string
 	current := node.Labels[v2beta1.LabelNodeNumber]
-	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Assigned && !e.BelongsToVirtualMachine() }) {
+	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Assigned && !e.BelongsToVirtualMachine() }) {
 		stored, ok := f.Pools.Get(agentapi.PoolOfEntry(&e))
 		if !ok {
 			continue
@@ -54,7 +54,7 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 // warnAboutEvictedAddress records the event AddressReplaced for an address that is freed before the next pod
 // of its name asks for it. That pod's CNI ADD can no longer tell that the address is replaced. If that pod is
 // not on this node, the event names the previous pod.
-func (f *Feature) warnAboutEvictedAddress(e *lease.Entry, reason string) {
+func (f *Feature) warnAboutEvictedAddress(e *lessee.Entry, reason string) {
 	owner := e.Owner
 	if next, here := f.Pods.Cached(e.Namespace, e.Pod); here {
 		if owner.PodUID = identity.RuntimePodUID(next); owner != e.Owner && agentapi.HasAddress(f.Lessee, owner) {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Feature manages the node's parts.
@@ -88,22 +89,22 @@ func (f *Feature) startLeasingPerNodePools(node *corev1.Node, pools ...*v2beta1.
 // picks the address that has been kept longest for a pod that is not on this node. Without this, two pods
 // that swap nodes would each wait for the other's address. The absent pod also loses its addresses in this
 // node's other exhausted subnets, because the CNI ADD for the next interface follows at once.
-func (f *Feature) evictLongestRetainedAddress(r *lease.Request, exhausted []string) {
+func (f *Feature) evictLongestRetainedAddress(r *lessee.Request, exhausted []string) {
 	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := f.Pools.Get(name); return ok && pool.Spec.PerNode != nil }) {
 		return
 	}
-	var absent []lease.Entry
-	var oldest lease.Entry
+	var absent []lessee.Entry
+	var oldest lessee.Entry
 	free := f.Lessee.Free()
 	for _, e := range f.Lessee.Entries() {
 		d, err := cluster.DecodeAddressConfig(e.Detail)
 		pool, ok := f.Pools.Get(d.Pool)
-		freeSoon := e.State == lease.Cooling || e.GivenUp()
-		inExhaustedPool := func(p lease.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }
+		freeSoon := e.State == lessee.Cooling || e.GivenUp()
+		inExhaustedPool := func(p lessee.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }
 		if freeSoon && slices.ContainsFunc(slices.Concat(r.Families...), inExhaustedPool) {
 			return
 		}
-		if err != nil || !ok || pool.Spec.PerNode == nil || e.State != lease.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
+		if err != nil || !ok || pool.Spec.PerNode == nil || e.State != lessee.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
 			continue
 		}
 		needed := slices.Contains(exhausted, d.Pool)
@@ -129,7 +130,7 @@ func (f *Feature) evictLongestRetainedAddress(r *lease.Request, exhausted []stri
 // inheritAddressOfEarlierNode is called when this node's subnet of a per-node pool is exhausted. It leases an
 // address of that subnet that an earlier Node had kept for an absent pod. The address is in no journal, so no
 // agent could otherwise free it. After a failure, the requesting pod's next CNI ADD tries again.
-func (f *Feature) inheritAddressOfEarlierNode(ctx context.Context, r *lease.Request, exhausted []string) {
+func (f *Feature) inheritAddressOfEarlierNode(ctx context.Context, r *lessee.Request, exhausted []string) {
 	for _, p := range slices.Concat(r.Families...) {
 		if pool, ok := f.Pools.Get(p.Name); !ok || pool.Spec.PerNode == nil || !slices.Contains(exhausted, p.Name) {
 			continue
@@ -148,7 +149,7 @@ func (f *Feature) inheritAddressOfEarlierNode(ctx context.Context, r *lease.Requ
 
 // isPinnedAddressUnneededHere reports whether a pinned address can be taken from its pod: the pod neither uses the
 // address nor is about to request it from this node. It uses quorum reads.
-func (f *Feature) isPinnedAddressUnneededHere(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
+func (f *Feature) isPinnedAddressUnneededHere(ctx context.Context, r *lessee.Request, pin lease.Pin) (bool, error) {
 	id := pin.Identity
 	pod, err := f.Cluster.Pod(ctx, id.Namespace, id.Pod)
 	switch {
@@ -186,7 +187,7 @@ func runsWithoutUnleasedAddress(pod *corev1.Pod, e *lease.Endpoint, addr netip.A
 // need the addresses, and no pod of this node can use them.
 func (f *Feature) Resync() {
 	node := f.OwnNode.Cached()
-	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.BelongsToVirtualMachine() }) {
+	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Retained && !e.BelongsToVirtualMachine() }) {
 		name := agentapi.PoolOfEntry(&e)
 		pool, ok := f.Pools.Get(name)
 		if !ok || node == nil || f.Pods.HasLivePod(&e) {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
@@ -168,7 +168,7 @@ func (d *ResourceClaimDevices) profileForRequest(request string) string {
 // sandbox is one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the
 // device name. The request does not identify a virtual link that is destroyed or has not yet returned to the
 // node. The addresses in the request then identify the entry.
-func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bool {
+func (r *ProfileRequest) ReleasesJournalEntry(e *lessee.Entry, sandbox string) bool {
 	device, ok := strings.CutPrefix(sandbox, r.ClaimUID+"/")
 	if !ok {
 		return false

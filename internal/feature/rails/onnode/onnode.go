@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // Feature gives addresses to DRANET's NICs.
@@ -82,13 +82,13 @@ func (f *Feature) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest)
 	}
 	result, err := f.Add(ctx, q)
 	// Unlike the CNI plugin, DRANET does not retry while the agent is starting, so the agent retries here.
-	for errors.Is(err, lease.ErrNotStarted) && clock.Sleep(ctx, time.Second, nil) {
+	for errors.Is(err, lessee.ErrNotStarted) && clock.Sleep(ctx, time.Second, nil) {
 		result, err = f.Add(ctx, q)
 	}
 	if err == nil {
 		return http.StatusOK, r.NICConfigFromResult(q.Interface, result)
 	}
-	_, taken := errors.AsType[*lease.TakenError](err)
+	_, taken := errors.AsType[*lessee.TakenError](err)
 	cniErr := agentapi.CNIError(err)
 	switch {
 	case taken:
@@ -104,7 +104,7 @@ func (f *Feature) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest)
 }
 
 func (f *Feature) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
-	for _, e := range f.Lessee.Where(func(e *lease.Entry) bool { return dra.IsInterface(e.Owner.Interface) }) {
+	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return dra.IsInterface(e.Owner.Interface) }) {
 		for _, sandbox := range e.Sandboxes() {
 			if !r.ReleasesJournalEntry(&e, sandbox) {
 				continue

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // holderIndex lists the pools under the namespace/name of each holder for which they store a request.
@@ -77,7 +78,7 @@ func (x *replacement) Gather(ctx context.Context) error {
 	for _, pool := range f.Pools.By(holderIndex, r.Namespace+"/"+r.Pod) {
 		for _, request := range renumber.RequestsIn(pool) {
 			isForPod := request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind
-			wasUsed := func(e *lease.Entry) bool { return e.Owner == r.Owner && e.Addr == request.Address && !e.Prepared() }
+			wasUsed := func(e *lessee.Entry) bool { return e.Owner == r.Owner && e.Addr == request.Address && !e.Prepared() }
 			if isForPod && len(f.Lessee.Where(wasUsed)) == 0 {
 				x.pending = append(x.pending, request)
 			}
@@ -102,14 +103,14 @@ func (x *replacement) Drop(failure error) bool {
 }
 
 // Report records an event on the pod with the outcome of each request.
-func (x *replacement) Report(entries []lease.Entry, err error) {
+func (x *replacement) Report(entries []lessee.Entry, err error) {
 	for _, request := range x.due {
 		if _, offered := x.Kept[request.Address]; !offered || err != nil {
 			continue
 		}
 		pod := x.Pod.Object
 		about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)
-		e := entries[max(0, slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
+		e := entries[max(0, slices.IndexFunc(entries, func(e lessee.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
 		if e.Addr == request.Address {
 			x.feature.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
 				"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
@@ -206,7 +207,7 @@ func (x *replacement) isRequestForInterface(request *renumber.Request) bool {
 // no address. After any other error, a new address may be pinned already, and the next CNI ADD continues with it.
 func meansNoAddressAvailable(err error) bool {
 	_, unusable := errors.AsType[*cni.Error](err)
-	_, exhausted := errors.AsType[*lease.ExhaustedError](err)
+	_, exhausted := errors.AsType[*lessee.ExhaustedError](err)
 	awaited := errors.Is(err, selection.ErrPoolAwaited)
-	return unusable || exhausted || awaited || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
+	return unusable || exhausted || awaited || errors.Is(err, lessee.ErrSearching) || errors.Is(err, lessee.ErrUnsurveyed)
 }
