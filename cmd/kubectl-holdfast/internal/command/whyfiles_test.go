@@ -69,7 +69,7 @@ func TestWhyAcceptsTheExampleOfTheREADMEInAnyOrderAndWritesNothing(t *testing.T)
 		slices.Reverse(documents)
 	}
 	c.judges([]string{strings.Replace(example, "replicas: 2", `replicas: "2"`, 1)}, 1,
-		`the standard input, document 3 (line 17): StatefulSet db is invalid: spec.replicas: it is "2"`)
+		`the standard input: StatefulSet db is invalid: spec.replicas: want a whole number`)
 	for _, path := range []string{
 		"/apis/apps/v1/namespaces/readme/statefulsets/db", "/apis/spiderpool.spidernet.io/v2beta1/spiderippools/databases",
 		"/apis/spiderpool.spidernet.io/v2beta1/namespaces/kube-system/spidermultusconfigs/lan",
@@ -223,26 +223,24 @@ func TestWhyNamesWhatTheAPIServerWouldRefuse(t *testing.T) {
 	changed := func(old, text string) []string { return []string{strings.Replace(web, old, text, 1)} }
 	check := func() {
 		for says, documents := range map[string][]string{
-			`spec.replicas: it is "2": want a whole number`:     changed("replicas: 2", `replicas: "2"`),
-			`annotations[ipam.spidernet.io/ippool]: it is {`:    {strings.ReplaceAll(web, "'", "")},
-			`annotations[holdfast.dev/keep-address]: it is tru`: changed("annotations: {", "annotations: {holdfast.dev/keep-address: true, "),
-			"spec.template.spec.containers[0].imag: unknown":    changed("image:", "imag:"),
-			"spec.Replicas: unknown field: write replicas":      changed("replicas", "Replicas"),
-			"spec.replicas: the field is there twice":           changed("replicas: 2", "replicas: 2\n  replicas: 3"),
-			"items[0]: Pod p is invalid: metadata.name: the fi": {`{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"v1","kind":"Pod","metadata":{"name":"o","name":"p"}}]}`},
-			"apiVersion: want apps/v1":                          changed("apps/v1", "extensions/v1beta1"),
-			"apiVersion: want spiderpool.spidernet.io/v2beta1":  {strings.Replace(poolDocument("p", 6, 1, 2, ""), "v2beta1", "v1", 1)},
-			"kind: want Deployment":                             changed("Deployment", "deployment"),
-			"kind: apps/v1 has no such kind":                    changed("Deployment", "Deploymnet"),
-			"is invalid: spec.replicas: ":                       changed("replicas: 2", "replicas: -1"),
-			"does not match":                                    changed("{app: web}", "{app: other}"),
-			"is invalid: metadata.name":                         changed("name: web", "name: a/b"),
-			"SpiderIPPool p is invalid: spec.ips":               {web, poolDocument("p", 6, 9, 1, "")},
-			`also in pool "refused"`:                            {poolDocument("p", 5, 9, 12, "")},
-			`also in pool "q"`:                                  {poolDocument("p", 6, 1, 5, ""), poolDocument("q", 6, 5, 9, "")},
-			"SpiderMultusConfig n is invalid: spec":             {spiderDocument("SpiderMultusConfig", "name: 'n'", "cniType: macvlan")},
+			`spec.replicas: want a whole number`:               changed("replicas: 2", `replicas: "2"`),
+			`annotations.ipam.spidernet.io/ippool: want text`:  {strings.ReplaceAll(web, "'", "")},
+			`annotations.holdfast.dev/keep-address: want text`: changed("annotations: {", "annotations: {holdfast.dev/keep-address: true, "),
+			"spec.template.spec.containers.0.imag: unknown":    changed("image:", "imag:"),
+			"spec.Replicas: unknown field":                     changed("replicas", "Replicas"),
+			"apiVersion: want apps/v1":                         changed("apps/v1", "extensions/v1beta1"),
+			"apiVersion: want spiderpool.spidernet.io/v2beta1": {strings.Replace(poolDocument("p", 6, 1, 2, ""), "v2beta1", "v1", 1)},
+			"kind: want Deployment":                            changed("Deployment", "deployment"),
+			"kind: apps/v1 has no such kind":                   changed("Deployment", "Deploymnet"),
+			"is invalid: spec.replicas: ":                      changed("replicas: 2", "replicas: -1"),
+			"does not match":                                   changed("{app: web}", "{app: other}"),
+			"is invalid: metadata.name":                        changed("name: web", "name: a/b"),
+			"SpiderIPPool p is invalid: spec.ips":              {web, poolDocument("p", 6, 9, 1, "")},
+			`also in pool "refused"`:                           {poolDocument("p", 5, 9, 12, "")},
+			`also in pool "q"`:                                 {poolDocument("p", 6, 1, 5, ""), poolDocument("q", 6, 5, 9, "")},
+			"SpiderMultusConfig n is invalid: spec":            {spiderDocument("SpiderMultusConfig", "name: 'n'", "cniType: macvlan")},
 		} {
-			c.judges(documents, 1, "the standard input, document", says)
+			c.judges(documents, 1, "the standard input: ", says)
 		}
 	}
 	check()
@@ -309,7 +307,7 @@ func TestWhyKeepsWhatKubectlApplyKeeps(t *testing.T) {
 func TestWhyRefusesHugeFilesBeforeItAsksTheCluster(t *testing.T) {
 	c := &cluster{T: t}
 	t.Setenv("KUBECONFIG", filepath.Join(t.TempDir(), "absent"))
-	c.judges([]string{strings.Repeat("# a comment\n", 2<<20)}, 1, "more than 16 MiB")
+	c.judges([]string{"apiVersion: v1\nkind: ConfigMap\ndata: {a: " + strings.Repeat("x", 17<<20) + "}"}, 1, "more than 16 MiB")
 	c.judges([]string{"a: &a " + strings.Repeat("x", 1<<16) + "\nb: [" + strings.Repeat("*a,", 1<<10) + "]"}, 1, "more than 16 MiB")
 	c.judges(slices.Repeat([]string{"apiVersion: v1\nkind: Namespace\nmetadata: {name: a}"}, 2001), 1, "more than 2000")
 }

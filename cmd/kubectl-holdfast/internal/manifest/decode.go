@@ -2,7 +2,8 @@ package manifest
 
 import (
 	"cmp"
-	"encoding/json"
+	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -13,80 +14,27 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	utiljson "k8s.io/apimachinery/pkg/util/json"
-	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// addDocument adds the objects of a YAML or JSON document. It returns an error only if a limit is exceeded.
-func (f *Files) addDocument(place string, text []byte) error {
-	isJSON := json.Valid(text)
-	repeated, aliasBytes := scanKeys(text)
-	if f.bytesRead += aliasBytes; f.bytesRead > maxBytes {
-		return errTooLarge
-	}
-	var err error
-	if !isJSON {
-		text, err = yaml.YAMLToJSON(text)
-	}
-	var value any
-	if err == nil {
-		err = utiljson.Unmarshal(text, &value)
-	}
-	if err != nil {
-		return f.appendObject(&Object{place: place, Faults: []string{"it cannot be read: " + err.Error()}})
-	}
-	return f.addValue(place, value, repeated, metav1.TypeMeta{})
-}
-
-// addValue adds an object, or the items of a list. The items of a typed list, such as a PodList, may leave out
-// their kind and apiVersion, which then come from itemType.
-func (f *Files) addValue(place string, value any, repeated *repeatedKeys, itemType metav1.TypeMeta) error {
-	if value == nil {
-		return nil
-	}
-	fields, isMap := value.(map[string]any)
-	if !isMap {
-		return f.appendObject(&Object{place: place, Faults: []string{"want fields with values, such as apiVersion and kind"}})
-	}
-	u := unstructured.Unstructured{Object: fields}
-	if u.GetKind() == "" && u.GetAPIVersion() == "" && itemType.Kind != "" {
-		fields["kind"], fields["apiVersion"] = itemType.Kind, itemType.APIVersion
-	}
-	itemKind, namedLikeList := strings.CutSuffix(u.GetKind(), "List")
-	items, hasItems := fields["items"].([]any)
-	if !namedLikeList || !hasItems {
-		return f.addObject(place, &u, repeated)
-	}
-	for i, item := range items {
-		itemPlace := fmt.Sprintf("%s, items[%d]", place, i)
-		if err := f.addValue(itemPlace, item, repeated.ofItem(i), metav1.TypeMeta{Kind: itemKind, APIVersion: u.GetAPIVersion()}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // addObject decodes an object that is no list. Of a kind that Holdfast ignores, only the name is recorded.
-func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *repeatedKeys) error {
+func (f *Files) addObject(place string, u *unstructured.Unstructured) error {
 	version, _ := schema.ParseGroupVersion(u.GetAPIVersion()) // An invalid text gives an empty version.
 	written := Kind{GroupVersionKind: version.WithKind(u.GetKind())}
 	o := &Object{Kind: written, Name: u.GetName(), Namespace: cmp.Or(u.GetNamespace(), f.namespace), place: place, fields: u.Object}
 	intended, isKnown := findIntendedKind(written)
 	switch {
-	case written.Kind == "":
-		o.Refuse("kind: it is missing")
 	case isKnown && written.Kind != intended.Kind:
 		o.Refuse("kind: want %s, in this case", intended.Kind)
 	case isKnown && version != intended.GroupVersion():
 		o.Refuse("apiVersion: want %s, not %q", intended.GroupVersion(), u.GetAPIVersion())
 	case isKnown:
 		o.Kind = intended
-		o.decodeStrictly(repeated)
+		o.decodeStrictly()
 	case written.GroupVersionKind == endpointKind():
 		o.Kind.newValue = newValue[v2beta1.SpiderEndpoint]
-		o.decodeStrictly(repeated)
+		o.decodeStrictly()
 	case written.Version == "":
 		o.Refuse("apiVersion: it is missing")
 	case isMisspelledKind(written):
@@ -128,19 +76,14 @@ func (f *Files) dropRedefinedObjects() {
 		if last == nil || last == o || len(o.Faults) > 0 {
 			return false
 		}
-		f.Notes = append(f.Notes, fmt.Sprintf("%s is defined twice: %s replaces %s", o, last.place, o.place))
+		f.Notes = append(f.Notes, fmt.Sprintf("%s is defined twice: the later one, in %s, replaces that in %s", o, last.place, o.place))
 		return true
 	})
 }
 
-// decodeStrictly sets Value, unless a field is repeated, unknown or of the wrong type.
-func (o *Object) decodeStrictly(repeated *repeatedKeys) {
-	for _, path := range repeated.paths {
-		o.Refuse("%s: the field is there twice: keep one", path)
-	}
-	value := o.Kind.newValue()
-	o.Faults = append(o.Faults, findFieldFaults(nil, o.fields, reflect.TypeOf(value))...)
-	if len(o.Faults) == 0 && o.decodeInto(value) {
+// decodeStrictly sets Value, unless a field is unknown or of the wrong type.
+func (o *Object) decodeStrictly() {
+	if value := o.Kind.newValue(); o.decodeInto(value, json.RejectUnknownMembers(true)) {
 		o.Value = value
 	}
 }
@@ -178,19 +121,39 @@ func (o *Object) decodeOtherWorkload() {
 }
 
 // decodeInto decodes the object as the file has it. It records a fault and returns false if that fails.
-func (o *Object) decodeInto(value any) bool {
+func (o *Object) decodeInto(value any, options ...json.Options) bool {
 	text, err := o.JSON()
 	if err == nil {
-		err = utiljson.Unmarshal(text, value)
+		err = json.Unmarshal(text, value, options...)
 	}
-	if err != nil {
+	if wrong, ok := errors.AsType[*json.SemanticError](err); ok {
+		o.Refuse("%s: %s", strings.Join(slices.Collect(wrong.JSONPointer.Tokens()), "."), describeFieldFault(wrong))
+	} else if err != nil {
 		o.Refuse("%v", err)
 	}
 	return err == nil
 }
 
+func describeFieldFault(wrong *json.SemanticError) string {
+	switch kind := wrong.GoType.Kind(); {
+	case errors.Is(wrong, json.ErrUnknownName):
+		return "unknown field: check its spelling, its case and its indentation"
+	case kind == reflect.Int, kind == reflect.Int32, kind == reflect.Int64:
+		return fmt.Sprintf("want a whole number of at most %d bits, without quotes", wrong.GoType.Bits())
+	case wrong.Err != nil:
+		return wrong.Err.Error()
+	case kind == reflect.Bool:
+		return "want true or false, without quotes"
+	case kind == reflect.String:
+		return "want text, in quotes"
+	case kind == reflect.Slice:
+		return "want a list"
+	}
+	return "want fields with values"
+}
+
 // JSON returns the object as the file has it.
-func (o *Object) JSON() ([]byte, error) { return json.Marshal(o.fields) }
+func (o *Object) JSON() ([]byte, error) { return json.Marshal(o.fields, json.Deterministic(true)) }
 
 // Unstructured returns a copy of the object as the cluster would store it. Of a kind whose schema this package
 // does not know, that is the object as the file has it.

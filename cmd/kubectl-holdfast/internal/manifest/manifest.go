@@ -42,8 +42,6 @@ type Files struct {
 	namespace string
 	// byID holds the last definition of each named object, including the kinds that Holdfast ignores.
 	byID map[objectID]*Object
-	// bytesRead is the size of the files so far, with YAML aliases expanded.
-	bytesRead int
 }
 
 // objectID identifies an object in a cluster. The namespace is empty for a cluster-scoped kind.
@@ -66,7 +64,7 @@ type Object struct {
 	// Warnings are those that the API server would print for the object.
 	Warnings []string
 
-	// place names the file, the line and the document.
+	// place names the file.
 	place string
 	// fields is the object as the file has it.
 	fields map[string]any
@@ -82,21 +80,17 @@ func (o *Object) Refuse(format string, args ...any) {
 	o.Faults = append(o.Faults, fmt.Sprintf(format, args...))
 }
 
-// Faults returns the faults of all objects, each with its file, document and object.
+// Faults returns the faults of all objects, each with its file and object.
 func (f *Files) Faults() (all []string) {
 	for _, o := range f.Objects {
-		what := "the document"
-		if o.Kind.Kind != "" {
-			what = o.String()
-		}
 		for _, fault := range o.Faults {
-			all = append(all, fmt.Sprintf("%s: %s is invalid: %s", o.place, what, fault))
+			all = append(all, fmt.Sprintf("%s: %s is invalid: %s", o.place, o, fault))
 		}
 	}
 	return all
 }
 
-// Warnings returns the warnings about all objects, each with its file, document and object.
+// Warnings returns the warnings about all objects, each with its file and object.
 func (f *Files) Warnings() (all []string) {
 	for _, o := range f.Objects {
 		for _, warning := range o.Warnings {

@@ -19,6 +19,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
+// maxFaultsPerObject limits how many broken rules are reported for one object.
+const maxFaultsPerObject = 10
+
 // CheckRules records the faults that a dry run has not found: the user may lack the right to one, the webhook
 // may be away, and a dry run does not see the other objects of the files. Pools and networks are judged by the
 // webhook's own functions.
