@@ -100,6 +100,7 @@ func (h *sim) runWebFromBefore(networks simTemplate) {
 // runFromBefore gives a pod a sandbox in which each interface has an address of another IPAM.
 func (h *sim) runFromBefore(p *simPod, n *simNode, addrs ...netip.Addr) {
 	p.node, p.fromBefore = n, true
+	h.wire.keptAtBinding[p.uid] = addrs
 	p.sandbox = &simSandbox{container: "old", nodeUID: n.uid(h), begun: time.Now(), addrs: map[string][]netip.Addr{}}
 	for i, ifname := range p.interfaces {
 		p.sandbox.addrs[ifname] = []netip.Addr{addrs[i]}
