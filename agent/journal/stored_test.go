@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"context"
 	"encoding/json"
 	"net/netip"
 	"os"
@@ -9,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -141,6 +141,10 @@ func opensWhole(t *testing.T, release, node string) {
 // The entries are a lessee's own: a virtual machine's, one that cools down for ten
 // minutes after an IP conflict, and one whose yield gets no answer.
 func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
+	synctest.Test(t, releaseReadsWhatIsWrittenToday)
+}
+
+func releaseReadsWhatIsWrittenToday(t *testing.T) {
 	const coolDown, quarantine = 5 * time.Second, 10 * time.Minute
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j, _ := opened(t, path, nodeUID)
@@ -160,10 +164,8 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 		t.Fatalf("set aside: %t, %v", aside, err)
 	}
 	fault.Kind = leasetest.Lost
-	over, cancel := context.WithDeadline(t.Context(), time.Now())
-	defer cancel()
 	free := l.Free()
-	if err := l.Yield(over, free); err == nil || len(free) != 1 {
+	if err := l.Yield(t.Context(), free); err == nil || len(free) != 1 {
 		t.Fatalf("yielded %v, %v", free, err)
 	}
 
