@@ -35,24 +35,13 @@ const (
 	MaxAcquirePause   = time.Second
 )
 
-// assign gets an interface its addresses. Each round gathers the facts, lists the candidates (candidates.go), and
-// asks the lessee for the first of each IP version. After a failure, the ADD waits if that can help. Otherwise it
-// drops the candidate that has failed, and goes on with the next.
-func (a *Agent) assign(ctx context.Context, x *addition) (entries []lessee.Entry, err error) {
+// assign gets an interface its addresses, in rounds (round.go). After a failure, the ADD waits if that can help.
+// Otherwise a feature may drop the wish or offer that has failed, and the ADD goes on without it.
+func (a *Agent) assign(ctx context.Context, x *addition) ([]lessee.Entry, error) {
 	w := addressWait{agent: a, began: time.Now()}
 	defer w.end()
 	for {
-		if err = x.gatherFacts(ctx); err == nil {
-			err = a.chooseCandidates(ctx, x)
-		}
-		switch {
-		case err != nil:
-		case x.PoolsErr != nil:
-			entries, err = a.resumeWithoutPools(ctx, x)
-		default:
-			w.beginAttempt(&x.Request)
-			entries, err = a.lessee.Acquire(ctx, x.requestForAllVersions())
-		}
+		entries, err := a.playRounds(ctx, x, &w)
 		if err == nil {
 			return entries, nil
 		}
@@ -62,23 +51,12 @@ func (a *Agent) assign(ctx context.Context, x *addition) (entries []lessee.Entry
 		if err = w.awaitRemedy(ctx, x, err); err == nil {
 			continue
 		}
-		if w.end(); w.isOverdue(ctx) || !a.dropCandidate(x, err) {
-			return nil, a.explainAssignmentFailure(ctx, x, err)
+		failure := a.explainPoolExhaustion(&x.decision, err)
+		drops := func(p agentapi.Part) bool { return p.Drop(x.decision, failure) }
+		if w.end(); w.isOverdue(ctx) || !slices.ContainsFunc(x.parts, drops) {
+			return nil, a.explainAssignmentFailure(ctx, &x.decision, failure)
 		}
 	}
-}
-
-// resumeWithoutPools serves an interface whose annotations are invalid, or name no pool. It can get only the
-// addresses that are kept for it, and waits rather than lose one of them.
-func (a *Agent) resumeWithoutPools(ctx context.Context, x *addition) ([]lessee.Entry, error) {
-	if !x.Request.Sticky || x.In.Renumbering.Replacing {
-		return nil, x.PoolsErr
-	}
-	entries, err := a.lessee.Resume(ctx, x.Request)
-	if err == nil && len(entries) == 0 {
-		return nil, x.PoolsErr
-	}
-	return entries, err
 }
 
 // addressWait is the state of a CNI ADD that waits for its candidates.
@@ -93,12 +71,16 @@ type addressWait struct {
 	unmark, leaveQueue func()
 }
 
-// beginAttempt counts the pod as waiting for the request's pools.
-func (w *addressWait) beginAttempt(r *lessee.Request) {
+// beginAttempt counts the pod as waiting for the pools of a decision, if that may give it a new address. Otherwise
+// [leaseLoop] would at once yield a newly leased address of a scarce pool.
+func (w *addressWait) beginAttempt(d *agentapi.Decision) {
+	if d.PoolsErr != nil || d.Request.IsEarly() && !d.Plan.PlaceAhead {
+		return
+	}
 	if w.unmark != nil {
 		defer w.unmark()
 	}
-	w.unmark, w.freed = w.agent.demand.markPodWaiting(r.Owner.PodUID, r.Families), w.agent.lessee.Freed()
+	w.unmark, w.freed = w.agent.demand.markPodWaiting(d.Request.Owner.PodUID, d.Plan.Families), w.agent.lessee.Freed()
 }
 
 // end ends the wait for the present candidates.
@@ -122,12 +104,12 @@ func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure erro
 	taken, isTaken := errors.AsType[*lessee.TakenError](failure)
 	lacksPool := errors.Is(failure, selection.ErrPoolAwaited)
 	_, mayPass := errors.AsType[agentapi.NotYetError](failure)
-	isEmpty := isExhausted && !anyPoolHasAddresses(exhausted.Pools, x.Request.Families)
+	isEmpty := isExhausted && !anyPoolHasAddresses(exhausted.Pools, x.decision.Plan.Pools())
 	helps := false
 	switch {
 	case errors.Is(failure, lessee.ErrUnsurveyed):
 		return w.agent.surveys.awaitSurveys(ctx, x, failure)
-	case lacksPool, isEmpty && slices.ContainsFunc(x.Pools(), application.IsAutomatic):
+	case lacksPool, isEmpty && slices.ContainsFunc(x.decision.Pools(), application.IsAutomatic):
 		helps = w.awaitAutomaticPool(ctx, x)
 	case isTaken:
 		helps = !taken.InConflict() && w.pause(ctx, x)
@@ -145,17 +127,16 @@ func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure erro
 
 // askForFreeAddress puts the pod in the queue, and lets the node yield the leases that it does not need.
 func (w *addressWait) askForFreeAddress(ctx context.Context, x *addition, exhausted *lessee.ExhaustedError) {
-	a, r := w.agent, &x.Request
-	pools := awaitedPools(exhausted, r.Families)
+	a, pools := w.agent, awaitedPools(exhausted, x.decision.Plan.Pools())
 	if w.leaveQueue == nil {
-		w.leaveQueue = a.lessee.Await(r.Owner, pools)
+		w.leaveQueue = a.lessee.Await(x.Request.Owner, pools)
 	}
 	if exhausted != nil && a.demand.markPoolsExhausted(pools) {
 		a.leaseLoop.triggerReconcile()
 	}
 	if exhausted != nil {
-		for _, c := range x.candidates {
-			c.MakeRoom(ctx, pools)
+		for _, part := range x.parts {
+			part.MakeRoom(ctx, x.decision, pools)
 		}
 	}
 }
@@ -176,9 +157,9 @@ func (w *addressWait) hasTime(ctx context.Context, x *addition) bool {
 	}
 	patience := freeAddressWaitTimeout
 	switch {
-	case x.In.Renumbering.Replacing:
+	case x.decision.In.Renumbering.Replacing:
 		patience = replacementWaitTimeout
-	case len(x.Request.Chosen) > 0:
+	case len(x.decision.Plan.Chosen) > 0:
 		patience = StaticAddressWaitTimeout
 	}
 	return w.pauses.GetElapsedTime()+MaxAcquirePause < patience && !w.isOverdue(ctx)
@@ -186,22 +167,20 @@ func (w *addressWait) hasTime(ctx context.Context, x *addition) bool {
 
 // awaitedPools returns the names of the pools that an ADD waits for: the exhausted pools or, while the search
 // for free addresses is still running, all requested pools.
-func awaitedPools(exhausted *lessee.ExhaustedError, families [][]lessee.Pool) (pools []string) {
+func awaitedPools(exhausted *lessee.ExhaustedError, requested []lessee.Pool) (pools []string) {
 	if exhausted != nil {
 		return exhausted.Pools
 	}
-	for _, family := range families {
-		for _, p := range family {
-			pools = append(pools, p.Name)
-		}
+	for _, p := range requested {
+		pools = append(pools, p.Name)
 	}
 	return pools
 }
 
 // anyPoolHasAddresses reports whether any of the named pools contains an address, free or not. A pool is
 // empty if its spec lists no addresses, or if all are reserved.
-func anyPoolHasAddresses(names []string, families [][]lessee.Pool) bool {
-	return slices.ContainsFunc(slices.Concat(families...), func(p lessee.Pool) bool {
+func anyPoolHasAddresses(names []string, pools []lessee.Pool) bool {
+	return slices.ContainsFunc(pools, func(p lessee.Pool) bool {
 		return slices.Contains(names, p.Name) && len(p.Ranges.Ranges()) > 0
 	})
 }

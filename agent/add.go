@@ -22,7 +22,7 @@ import (
 )
 
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
-// [Agent.assign], [lessee.Lessee.Acquire], and the journal.
+// [Agent.assign], [Agent.playRound], [lessee.Round.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
 	isFirstNICOfPod := dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, isFirstNICOfPod); err != nil {
@@ -40,8 +40,8 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		}
 	}
 	r := newLeaseRequest(q)
-	r.Netns, r.Match = a.netns.netnsFileID(q.Netns), matchIfNetworkUnchanged(q)
-	entries, err := a.lessee.Recall(ctx, r) // A pod that already has addresses gets the same ones again.
+	r.Netns = a.netns.netnsFileID(q.Netns)
+	entries, err := a.lessee.Recall(ctx, r, unfitAddresses(q, a.lessee.OfPod(q.Pod.UID))) // A pod that already has addresses gets the same ones again.
 	if err != nil {
 		return nil, err
 	}
@@ -59,9 +59,9 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		}
 		entries, err = a.assign(ctx, x)
 		if a.reportOutcome(x, entries, err); err != nil {
-			return nil, x.withPools(err)
+			return nil, withPools(err, x.decision.Pools())
 		}
-		a.leaseLoop.triggerIfLowOnAddresses(x.Request.Families)
+		a.leaseLoop.triggerIfLowOnAddresses(x.decision.Plan.Families)
 	}
 	a.withdrawer.makeWayFor(ctx, entries)
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
@@ -103,9 +103,14 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 	if pod == nil {
 		return result, nil
 	}
+	result.Machine = false // The pod shows which of a guest's interfaces it keeps for itself.
 	for _, f := range a.features {
-		if err := f.Amend(ctx, q, pod, entries, result); err != nil {
+		handling, err := f.Handle(ctx, q, pod, entries)
+		if err != nil {
 			return nil, err
+		}
+		if result.Machine = result.Machine || handling.ForGuest; handling.InUseElsewhere {
+			result.SkipProbes()
 		}
 	}
 	return result, nil

@@ -6,7 +6,9 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -66,7 +68,7 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	pod := s.pod(t, "early", "late")
 	eventually(t, func() bool { _, ok := a.pods.Cached(pod.Namespace, pod.Name); return ok }, "the agent sees the pod")
 	p := detailed(t, "10.44.0.1-10.44.0.9")
-	r := lessee.Request{
+	r := leasetest.Ask{
 		Owner:     lessee.Owner{PodUID: string(pod.UID), Interface: "eth0"},
 		Container: "sandbox", Namespace: pod.Namespace, Pod: pod.Name,
 		Families: [][]lessee.Pool{{p}},
@@ -77,17 +79,17 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 			t.Errorf("%s: %d addresses are kept for the pod, want %d", when, n, want)
 		}
 	}
-	a.leaseAheadOfCNIAdd(pod, r)
+	a.leaseAheadOfCNIAdd(pod, r.Owner, r.Families)
 	wanted("before its ADD", 1)
 	w := addressWait{agent: a}
-	w.beginAttempt(&r)
-	a.leaseAheadOfCNIAdd(pod, r)
+	w.beginAttempt(&agentapi.Decision{Request: r.Request, Plan: r.Plan})
+	a.leaseAheadOfCNIAdd(pod, r.Owner, r.Families)
 	wanted("during its ADD", 1)
-	if _, err := a.lessee.Acquire(t.Context(), r); err != nil {
+	if _, err := r.Of(t.Context(), a.lessee); err != nil {
 		t.Fatal(err)
 	}
 	w.end()
 	wanted("when its ADD is answered", 0)
-	a.leaseAheadOfCNIAdd(pod, r)
+	a.leaseAheadOfCNIAdd(pod, r.Owner, r.Families)
 	wanted("behind its ADD", 0)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -169,10 +170,10 @@ func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 	p := detailed(t, ranges)
 	q := &cni.AddRequest{Network: "net",
 		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"}}
-	_, err := a.lessee.Acquire(t.Context(), lessee.Request{
+	_, err := leasetest.Ask{
 		Owner: sandboxOf(q.Attachment).Owner, Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lessee.Pool{{p}},
-	})
+	}.Of(t.Context(), a.lessee)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,11 +212,11 @@ func TestNodeWithoutObjectDoesNotGoByItsJournal(t *testing.T) {
 func acquire(t *testing.T, a *Agent, pod *corev1.Pod, ranges string) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
-	entries, err := a.lessee.Acquire(t.Context(), lessee.Request{
+	entries, err := leasetest.Ask{
 		Owner:     lessee.Owner{PodUID: string(pod.UID), Interface: "eth0"},
 		Container: "sandbox-of-" + pod.Name, Namespace: pod.Namespace, Pod: pod.Name,
 		Families: [][]lessee.Pool{{p}},
-	})
+	}.Of(t.Context(), a.lessee)
 	if err != nil {
 		t.Fatal(err)
 	}

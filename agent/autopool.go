@@ -30,13 +30,13 @@ func (w *addressWait) awaitAutomaticPool(ctx context.Context, x *addition) bool 
 		return application.IsAutomatic(was) && !(ok && isSameSpec(is, was))
 	}
 	for w.hasTime(ctx, x) && clock.Sleep(ctx, automaticPoolPollInterval, nil) {
-		_, err := selection.Select(x.In)
+		_, err := selection.Select(x.decision.In)
 		isMissing := errors.Is(err, selection.ErrPoolAwaited)
-		if x.PoolsErr != nil && !isMissing {
+		if x.decision.PoolsErr != nil && !isMissing {
 			w.end() // The wait for an address of the pool begins only now.
 			return true
 		}
-		if slices.ContainsFunc(x.Pools(), hasChanged) {
+		if slices.ContainsFunc(x.decision.Pools(), hasChanged) {
 			return true
 		}
 	}

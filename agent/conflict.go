@@ -147,7 +147,7 @@ func (a *Agent) retryQuarantined(ctx context.Context, x *addition, failure error
 	if !isExhausted && !isTaken || !isProbed || x.CNI.AfterConflict || x.retriedQuarantined {
 		return false
 	}
-	pools := slices.Concat(x.Request.Families...)
+	pools := x.decision.Plan.Pools()
 	x.retriedQuarantined = a.lessee.RetryConflict(ctx, func(addr netip.Addr) bool {
 		if isTaken {
 			return addr == taken.Addr

@@ -86,7 +86,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	go func() {
 		pod := l.decodePod(next)
 		q := &cni.AddRequest{ContainerID: "next", Interface: "eth0", Pod: cni.Pod{Namespace: next.Namespace, Name: next.Name}}
-		entries, _ := l.assign(ctx, &addition{CNI: q, Pod: pod, Bare: withAddressOwnerFromPod(newLeaseRequest(q), pod), Given: selection.Input{
+		entries, _ := l.assign(ctx, &addition{CNI: q, Pod: pod, Request: withAddressOwnerFromPod(newLeaseRequest(q), pod), In: selection.Input{
 			Pod: next, Namespace: &metav1.PartialObjectMetadata{}, Interface: "eth0", Pools: l.pools, DefaultIPv4: []string{p.Name}, EnableIPv4: true,
 		}})
 		got <- entries

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
+	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -55,6 +57,28 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 		raw, _ := own.Encode() // Addresses and names can always be encoded.
 		return raw
 	}, nil
+}
+
+// useOf returns what is stored about the use of an interface's addresses. That holds for each pod, because a StatefulSet
+// may adopt it later.
+func useOf(x *agentapi.Addition) cluster.AddressUse {
+	use := cluster.AddressUse{Network: x.In.Config.Name, Link: x.In.Config.Link, PodOrder: cluster.OrderOfPod(x.Pod.Object)}
+	if x.Request.IsEarly() {
+		use.Network = cmp.Or(use.Network, selection.UnnamedNetwork)
+	}
+	return use
+}
+
+// renewedDetail returns the settings with which a new sandbox gets a kept address: the current gateway and routes,
+// whichever pool it is from. Without selected pools, only the use changes.
+func (a *Agent) renewedDetail(d *agentapi.Decision, k lease.Kept) json.RawMessage {
+	use := useOf(&d.Addition)
+	if selected, err := a.withRoutesOfInterface(d); err == nil && d.PoolsErr == nil {
+		if encode, ok := a.pools.currentEncoder(k.Addr, k.Detail, selected, use); ok {
+			return encode(k.Addr)
+		}
+	}
+	return cluster.WithUse(k.Detail, use)
 }
 
 // currentEncoder returns the encoder for an address by the current spec of its pool.
@@ -124,6 +148,15 @@ func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
 		add(cni.Route{Destination: forecast.DefaultRoute(d.Gateway), Gateway: d.Gateway})
 	}
 	return routes
+}
+
+// withRoutesOfInterface returns the selection of a decision with only those routes of the pod that the interface gets.
+func (a *Agent) withRoutesOfInterface(d *agentapi.Decision) (selected selection.SelectedPools, err error) {
+	selected = d.Selected
+	if selected.Routes = d.In.RoutesForLink(selected.Routes); !d.Request.IsEarly() {
+		selected.Routes, err = a.routesForInterface(d.Request.Owner, selected.Routes)
+	}
+	return selected, err
 }
 
 // routesForInterface returns the pod's routes that no other interface of the pod has taken. A route belongs

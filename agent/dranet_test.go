@@ -130,8 +130,8 @@ func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
 	l.leaves(t, pod, apitest.PCIDevice(1))
 	pod = l.bear(t, "yields-0", true)
 	makeRoom := func() {
-		c := apitest.Must[agentapi.Candidates](t)(featureOf[*pernode.Feature](l.features).Candidates(t.Context(), &agentapi.Addition{}))
-		c.MakeRoom(t.Context(), []string{"narrow"})
+		joined := apitest.Must[agentapi.Joined](t)(featureOf[*pernode.Feature](l.features).Join(t.Context(), agentapi.Addition{}))
+		joined.Part.MakeRoom(t.Context(), agentapi.Decision{}, []string{"narrow"})
 	}
 	if makeRoom(); l.state(addr) != lessee.Retained {
 		t.Fatalf("the address of a pod that restarts here is %s", l.state(addr))

@@ -21,21 +21,21 @@ import (
 )
 
 // explainAssignmentFailure turns the error of an assignment into one that tells the user what to do.
-func (a *Agent) explainAssignmentFailure(ctx context.Context, x *addition, err error) error {
+func (a *Agent) explainAssignmentFailure(ctx context.Context, d *agentapi.Decision, err error) error {
 	if errors.Is(err, lease.ErrInvalid) {
 		return agentapi.InvalidConfigError(err)
 	}
-	return a.explainTakenAddress(ctx, x, a.explainPoolExhaustion(x, err))
+	return a.explainTakenAddress(ctx, d, err)
 }
 
 // explainPoolExhaustion extends an [lessee.ExhaustedError] for the user: which addresses will not become free by
 // themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
-func (a *Agent) explainPoolExhaustion(x *addition, err error) error {
+func (a *Agent) explainPoolExhaustion(d *agentapi.Decision, err error) error {
 	exhausted, ok := errors.AsType[*lessee.ExhaustedError](err)
 	if !ok {
 		return err
 	}
-	others, advice := "", fmt.Sprintf("the pools are named by %s: %s", x.Selected.From, forecast.CureForFullPools(x.Pod))
+	others, advice := "", fmt.Sprintf("the pools are named by %s: %s", d.Selected.From, forecast.CureForFullPools(d.Pod))
 	for _, name := range exhausted.Pools {
 		stored, ok := a.pools.Get(name)
 		if !ok {
@@ -57,8 +57,8 @@ func (a *Agent) explainPoolExhaustion(x *addition, err error) error {
 			others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
 		}
 	}
-	if len(x.Selected.Refused) > 0 {
-		others += "; " + selection.FormatRefusals(x.Selected.Refused)
+	if len(d.Selected.Refused) > 0 {
+		others += "; " + selection.FormatRefusals(d.Selected.Refused)
 	}
 	return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
 }
@@ -70,13 +70,13 @@ const addressHolderLookupTimeout = 2 * time.Second
 // explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
 // IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
 // pool's status. Other errors are returned unchanged.
-func (a *Agent) explainTakenAddress(ctx context.Context, x *addition, err error) error {
+func (a *Agent) explainTakenAddress(ctx context.Context, d *agentapi.Decision, err error) error {
 	taken, ok := errors.AsType[*lessee.TakenError](err)
 	if !ok {
 		return err
 	}
-	pod, ifname := x.Pod, x.Request.Owner.Interface
-	isStatic := slices.ContainsFunc(x.Selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
+	pod, ifname := d.Pod, d.Request.Owner.Interface
+	isStatic := slices.ContainsFunc(d.Selected.Chosen, func(c selection.StaticAddress) bool { return c.Addr == taken.Addr })
 	if own := taken.Entry.Owner; isStatic && own.PodUID == pod.UID && own.Interface != ifname && taken.Entry.State == lessee.Assigned {
 		return fmt.Errorf("%w; %w", err, new(forecast.SameAddressTwice(pod.Object.Name, own.Interface, ifname, taken.Addr)))
 	}
@@ -84,7 +84,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, x *addition, err error)
 	if agentapi.IsOnlyLeased(taken) {
 		text = "; the pod had it before an export or a backup, and gets another one if that node has not given it up within two minutes"
 	}
-	for _, c := range x.Selected.Chosen {
+	for _, c := range d.Selected.Chosen {
 		if c.Addr == taken.Addr {
 			text = "; " + c.From + " asks for it: choose another one, or wait until it is free"
 		}
@@ -95,7 +95,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, x *addition, err error)
 	if pinned.Kind == lease.HolderIPAMClaim {
 		has = "; " + pinned.String() + " names it"
 	} else if taken.Entry.Pod == "" && heldByPod {
-		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, x.Pools()); holder != "" {
+		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, d.Pools()); holder != "" {
 			has = "; pod " + holder + " has it"
 		}
 	}

@@ -135,16 +135,16 @@ func (l *life) sandbox(pod *corev1.Pod) cni.Attachment {
 
 // give has the agent assign an address of the range to the pod, and waits for
 // the endpoint.
-func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string, changes ...func(*lessee.Request)) netip.Addr {
+func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string, changes ...func(*leasetest.Ask)) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
-	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
+	r := leasetest.Ask{Request: withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))}
 	r.Families = [][]lessee.Pool{{p}}
 	for _, change := range changes {
 		change(&r)
 	}
-	entries, err := l.lessee.Acquire(t.Context(), r)
+	entries, err := r.Of(t.Context(), l.lessee)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,9 +309,9 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	for _, c := range []struct{ name, kind, owner string }{{"shapes-plain", "Pod", "shapes-plain"}, {"shapes-0", "StatefulSet", "shapes"}} {
 		sticky := c.kind == "StatefulSet"
 		pod := l.bear(t, c.name, sticky)
-		r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
+		r := leasetest.Ask{Request: withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))}
 		r.Families = families
-		if _, err := l.lessee.Acquire(t.Context(), r); err != nil {
+		if _, err := r.Of(t.Context(), l.lessee); err != nil {
 			t.Fatal(err)
 		}
 		l.endpoints.Enqueue("default", c.name)
@@ -756,7 +756,7 @@ func TestPodThatItsStatefulSetLeavesBehindLosesNothing(t *testing.T) {
 	addr := l.give(t, pod, ranges)
 	pod = l.control(t, pod, "")
 	l.endpoints.Enqueue(pod.Namespace, pod.Name)
-	again, err := l.lessee.Recall(t.Context(), newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}))
+	again, err := l.lessee.Recall(t.Context(), newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), nil)
 	if err != nil || len(again) != 1 || again[0].Addr != addr || !again[0].Sticky {
 		t.Errorf("the pod had %s, and is answered with %+v, %v", addr, again, err)
 	}

@@ -236,9 +236,9 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	past := l.launch(t, "shrinks", "virt-launcher-shrinks-a")
 	at := l.sandbox(past)
 	at.Interface = "net1"
-	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))
+	r := leasetest.Ask{Request: withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))}
 	r.Families = [][]lessee.Pool{{detailed(t, ranges)}}
-	lost := apitest.Must[[]lessee.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
+	lost := apitest.Must[[]lessee.Entry](t)(r.Of(t.Context(), l.lessee))[0].Addr
 	sendDELs(t, l.Agent, past, at.ContainerID, "net1")
 	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
 	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)

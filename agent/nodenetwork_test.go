@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // The agent tells the container the addresses of its pods, and says in an event what the container cannot restore.
@@ -23,7 +22,7 @@ func TestContainerOfTheNodesNetworkKnowsThePodsAndIsHeard(t *testing.T) {
 	s.node(t, "networked")
 	l := s.begin(t, "networked", leasetest.NewDisk(nil))
 	pod := l.bear(t, "networked-0", false)
-	addr := l.give(t, pod, "10.77.30.1-10.77.30.9", func(r *lessee.Request) { r.Netns = "1:2/cni-1" })
+	addr := l.give(t, pod, "10.77.30.1-10.77.30.9", func(r *leasetest.Ask) { r.Netns = "1:2/cni-1" })
 	dir, err := os.MkdirTemp("", "hf") // a socket's path is short
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -29,6 +30,9 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		Detail: json.RawMessage(`{"pool":"former","prefix":"10.65.0.1/24"}`),
 	}
 	named := selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{{Name: "present"}}, From: "annotation ippool"}
+	left := func(addr string) lease.Candidate {
+		return lease.Candidate{Addr: netip.MustParseAddr(addr), Refusal: lease.LostByMove, Loss: "pool rack-1 is for other nodes"}
+	}
 	for name, test := range map[string]struct {
 		annotations map[string]string
 		of          assignmentOutcome
@@ -40,8 +44,9 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		"a kept address of a pool for others":  {nil, assignmentOutcome{selected: selection.SelectedPools{IPv4: named.IPv4, Refused: []selection.PoolRefusal{{Pool: "former"}}}}, ""},
 		"a kept address and a chosen one":      {nil, assignmentOutcome{selected: selection.SelectedPools{Chosen: []selection.StaticAddress{{Addr: netip.MustParseAddr("10.65.0.2"), From: "annotation ips"}}}}, "AddressKept: eth0 has 10.65.0.1, which this pod keeps, and annotation ips asks for 10.65.0.2"},
 		"the chosen address":                   {nil, assignmentOutcome{selected: selection.SelectedPools{Chosen: []selection.StaticAddress{{Addr: kept.Addr}}}}, ""},
-		"an address left behind":               {nil, assignmentOutcome{lostByMove: lossReasonByAddress{netip.MustParseAddr("10.64.0.1"): "pool rack-1 is for other nodes"}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
-		"an address left behind of IPv6":       {nil, assignmentOutcome{lostByMove: lossReasonByAddress{netip.MustParseAddr("fd00::1"): "pool rack-1 is for other nodes"}}, ""},
+		"an address left behind":               {nil, assignmentOutcome{judged: []lease.Candidate{left("10.64.0.1")}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
+		"an address left behind of IPv6":       {nil, assignmentOutcome{judged: []lease.Candidate{left("fd00::1")}}, ""},
+		"an address that ranks lower":          {nil, assignmentOutcome{judged: []lease.Candidate{{Addr: kept.Addr}, left("10.64.0.1")}}, ""},
 		"an unknown key":                       {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, `UnknownKey: annotation ipam.spidernet.io/ippool has unknown keys, which have no effect: "ipv6pool"`},
 		"an unknown key at an earlier address": {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignmentOutcome{}, ""},
 		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, ""},
@@ -50,7 +55,7 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		test.of.pod, test.of.addresses = &corev1.Pod{Annotations: test.annotations}, []lessee.Entry{kept}
 		var got string
 		for _, n := range test.of.podWarnings(identity.AddressKeepingRules{}, func(_ netip.Addr, pool string) string { return pool }) {
-			got += n.reason + ": " + n.text
+			got += n.Reason + ": " + n.Text
 		}
 		if !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%s: the pod's author is told %q, want %q", name, got, test.want)

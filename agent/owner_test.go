@@ -45,8 +45,8 @@ func TestMissingEndpointGetsTheOwnerOfTheLatestPodOfItsName(t *testing.T) {
 	s := startServer(t)
 	l := s.begin(t, s.node(t, "succeeded").Name, leasetest.NewDisk(nil))
 	runAndEnd := func(pod *corev1.Pod, ranges string) netip.Addr {
-		addr := l.give(t, pod, ranges, func(r *lessee.Request) {
-			r.Match = func(lease.Kept) lease.Match { return lease.NoMatch } // The second pod is in another network.
+		addr := l.give(t, pod, ranges, func(r *leasetest.Ask) {
+			r.Judge = func(c *lease.Candidate) { c.Match = lease.NoMatch } // The second pod is in another network.
 		})
 		l.stop(t, pod)
 		l.vanish(t, pod.Name)

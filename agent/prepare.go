@@ -58,47 +58,41 @@ func (a *Agent) prepareAddressesForInterface(ctx context.Context, pod *selection
 		Interface: ifname, // All runtimes use the same name for the first interface.
 		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID}}
 	ctx = metrics.WithRequestCause(ctx, "prepare")
-	r := newLeaseRequest(q)
-	r.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName()
-	x, err := a.newAddition(ctx, q, r, pod)
+	x, err := a.newAddition(ctx, q, newLeaseRequest(q), pod)
 	if err != nil {
 		return // The ADD reports the error to the user.
 	}
 	selected, err := selection.Select(x.In)
 	defaultOrStatic := selected.Default || len(x.Static) > 0
-	hasNothingToPrepare := defaultOrStatic && !x.Bare.Sticky
+	hasNothingToPrepare := defaultOrStatic && !x.Request.Sticky
 	if err != nil || hasNothingToPrepare {
 		return
 	}
 	x.In.Config.Name = x.In.Networks()[ifname]
-	if a.buildRequest(x); x.PoolsErr != nil {
+	x.mayPlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName()
+	d, err := a.decide(ctx, x, facts{})
+	if err != nil {
 		return
 	}
 	if x.Request.Sticky {
-		a.leaseLoop.triggerIfLowOnAddresses(x.Request.Families)
-		if err := a.preparePinnedAddress(ctx, x); err != nil {
+		a.leaseLoop.triggerIfLowOnAddresses(d.Plan.Families)
+		if err := a.playEarlyRounds(ctx, x); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),
 				slog.String("pod", q.Pod.Namespace+"/"+q.Pod.Name), slog.Any("err", err))
 			return
 		}
 	}
 	if ifname == cluster.FirstInterface {
-		a.leaseAheadOfCNIAdd(pod.Object, x.Request)
+		a.leaseAheadOfCNIAdd(pod.Object, x.Request.Owner, d.Plan.Families)
 	}
 }
 
-// preparePinnedAddress prepares a pod's pinned address before the CNI ADD. If the address may be assigned in
-// advance, the pod counts as waiting meanwhile. Otherwise [leaseLoop] would at once yield a newly leased
-// address of a scarce pool.
-func (a *Agent) preparePinnedAddress(ctx context.Context, x *addition) error {
-	if x.Request.PlaceAhead {
-		defer a.demand.markPodWaiting(x.Request.Owner.PodUID, x.Request.Families)()
-	}
-	if err := x.gatherFacts(ctx); err != nil {
-		return err
-	}
-	for ; x.PoolsErr == nil; a.buildRequest(x) {
-		err := a.lessee.Prepare(ctx, x.Request)
+// playEarlyRounds plays the rounds of an ADD before the ADD. It waits only for surveys.
+func (a *Agent) playEarlyRounds(ctx context.Context, x *addition) error {
+	w := addressWait{agent: a}
+	defer w.end()
+	for {
+		_, err := a.playRounds(ctx, x, &w)
 		if !errors.Is(err, lessee.ErrUnsurveyed) {
 			return err
 		}
@@ -106,19 +100,18 @@ func (a *Agent) preparePinnedAddress(ctx context.Context, x *addition) error {
 			return err
 		}
 	}
-	return x.PoolsErr
 }
 
 // leaseAheadOfCNIAdd makes sure that a free address is leased for a pod that has no address and is about to
 // send a CNI ADD. The pod may have started or been deleted meanwhile. The pod is then no longer counted:
 // either this function sees the change in the cache, or a later pod event reports it.
-func (a *Agent) leaseAheadOfCNIAdd(pod *corev1.Pod, r lessee.Request) {
-	uid := r.Owner.PodUID
-	a.demand.expectAddFromPod(uid, r.Families)
+func (a *Agent) leaseAheadOfCNIAdd(pod *corev1.Pod, owner lessee.Owner, families [][]lessee.Pool) {
+	uid := owner.PodUID
+	a.demand.expectAddFromPod(uid, families)
 	now, ok := a.pods.Cached(pod.Namespace, pod.Name)
-	if !ok || identity.RuntimePodUID(now) != uid || !cluster.AwaitsAddress(now) || agentapi.HasAddress(a.lessee, r.Owner) {
+	if !ok || identity.RuntimePodUID(now) != uid || !cluster.AwaitsAddress(now) || agentapi.HasAddress(a.lessee, owner) {
 		a.demand.cancelExpectedAdd(uid)
 		return
 	}
-	a.leaseLoop.triggerIfLowOnAddresses(r.Families)
+	a.leaseLoop.triggerIfLowOnAddresses(families)
 }

@@ -16,18 +16,16 @@ import (
 )
 
 func TestOnlyFaultsOfTheNodeCountAsErrors(t *testing.T) {
-	pool, x := &v2beta1.SpiderIPPool{}, &addition{}
-	pool.Name = "lan"
-	x.Selected.IPv4 = append(x.Selected.IPv4, pool)
+	lan := []*v2beta1.SpiderIPPool{{Name: "lan"}}
 	for _, test := range []struct {
 		path    string
 		request any
 		err     error
 		want    string
 	}{
-		{cni.PathAdd, &cni.AddRequest{}, x.withPools(errors.New("no space left on device")), "lan error"},
-		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lessee.ExhaustedError{Pools: []string{"v6"}}), "v6 exhausted"},
-		{cni.PathAdd, &cni.AddRequest{}, x.withPools(&lessee.TakenError{}), "lan request"},
+		{cni.PathAdd, &cni.AddRequest{}, withPools(errors.New("no space left on device"), lan), "lan error"},
+		{cni.PathAdd, &cni.AddRequest{}, withPools(&lessee.ExhaustedError{Pools: []string{"v6"}}, lan), "v6 exhausted"},
+		{cni.PathAdd, &cni.AddRequest{}, withPools(&lessee.TakenError{}, lan), "lan request"},
 		{cni.PathAdd, &cni.AddRequest{}, agentapi.InvalidConfigError(errors.New("no such pool")), " request"},
 		{cni.PathAdd, &cni.AddRequest{}, fmt.Errorf("the IPAMClaim is %w", agentapi.ErrRetrySoon), " request"},
 		{cni.PathCoordination, &cni.CoordinationRequest{}, fmt.Errorf("the CIDRs are %w", agentapi.ErrRetrySoon), " error"},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/base/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
@@ -99,9 +100,9 @@ type assignmentError struct {
 func (e *assignmentError) Unwrap() error { return e.error }
 
 // withPools returns err with the pools of the interface, for the metrics.
-func (x *addition) withPools(err error) error {
+func withPools(err error, pools []*v2beta1.SpiderIPPool) error {
 	failed := &assignmentError{error: err}
-	for _, pool := range x.Pools() {
+	for _, pool := range pools {
 		failed.pools = append(failed.pools, pool.Name)
 	}
 	return failed

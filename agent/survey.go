@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -54,21 +54,31 @@ func (s *poolSurveyWaiter) isAddressSurveyed(addr netip.Addr) bool {
 	return slices.ContainsFunc(holder.PoolsContaining(s.pools.List(), addr), s.surveyor.IsSurveyed)
 }
 
-// isFirstSurveyPending implements [lessee.Request.Unsurveyed], and notes the pool for [poolSurveyWaiter.awaitSurveys].
-func (s *poolSurveyWaiter) isFirstSurveyPending(x *addition, stored json.RawMessage) bool {
-	detail, err := cluster.DecodeAddressConfig(stored)
+// pendingPoolOf returns the pool of an address in the pod's SpiderEndpoint, if its first survey may still pin the address.
+func (s *poolSurveyWaiter) pendingPoolOf(x *addition, k lease.Kept) *v2beta1.SpiderIPPool {
+	if k.Source != lease.FromEndpoint {
+		return nil
+	}
+	detail, err := cluster.DecodeAddressConfig(k.Detail)
 	pool, ok := s.pools.Get(detail.Pool)
 	if err != nil || !ok || s.surveyor.NeedsNoFirstSurvey(pool) || x.hasAwaitedSurvey(pool) {
-		return false
+		return nil
 	}
-	x.unsurveyed = append(x.unsurveyed, pool)
-	return true
+	return pool
 }
 
-// awaitSurveys waits for the surveys of the selected pools, and of the pools in the pod's SpiderEndpoint. It returns
-// failure if the ADD has waited for all of them before.
+// awaitSurveys waits for the surveys of the selected pools, and of the pools of the kept addresses that the interface
+// may get. It returns failure if the ADD has waited for all of them before.
 func (s *poolSurveyWaiter) awaitSurveys(ctx context.Context, x *addition, failure error) error {
-	for _, pool := range slices.Concat(x.Pools(), x.unsurveyed) {
+	pools := x.decision.Pools()
+	for _, c := range x.decision.Plan.Kept {
+		if pool := s.pendingPoolOf(x, c.Kept); pool != nil && c.Refusal == "" {
+			pools = append(pools, pool)
+		} else if c.Unsurveyed && c.Refusal == "" {
+			failure = nil // The survey has finished since the decision.
+		}
+	}
+	for _, pool := range pools {
 		if x.hasAwaitedSurvey(pool) {
 			continue
 		}

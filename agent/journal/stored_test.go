@@ -154,11 +154,11 @@ func releaseReadsWhatIsWrittenToday(t *testing.T) {
 	l := newLessee(t, lessee.Config{
 		Node: lease.Node{Name: "a", UID: nodeUID}, Cluster: cluster, Disk: j, Now: func() time.Time { return now }, CoolDown: coolDown,
 	})
-	machine := acquired(t, l, lessee.Request{
+	machine := acquired(t, l, leasetest.Ask{
 		Owner: lessee.Owner{PodUID: "u-1", Interface: "eth0"}, Container: "c-1", Namespace: "default", Network: "n",
 		Pod: "db", Kind: "VirtualMachineInstance", Bearer: cluster.SetPod("default", "virt-launcher-db", "a", false), Sticky: true,
 	})
-	web := lessee.Request{Owner: lessee.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
+	web := leasetest.Ask{Owner: lessee.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
 	conflict := acquired(t, l, web)
 	if aside, err := l.SetAside(t.Context(), lessee.Sandbox{Owner: web.Owner, Container: web.Container}, map[netip.Addr]string{conflict: ""}, quarantine); err != nil || !aside {
 		t.Fatalf("set aside: %t, %v", aside, err)
@@ -210,7 +210,7 @@ func newLessee(t *testing.T, c lessee.Config) *lessee.Lessee {
 }
 
 // acquired returns the address that a request gets, of three there are.
-func acquired(t *testing.T, l *lessee.Lessee, r lessee.Request) netip.Addr {
+func acquired(t *testing.T, l *lessee.Lessee, r leasetest.Ask) netip.Addr {
 	t.Helper()
 	var b netipx.IPSetBuilder
 	b.AddRange(netipx.MustParseIPRange("10.6.200.1-10.6.200.3"))
@@ -221,7 +221,7 @@ func acquired(t *testing.T, l *lessee.Lessee, r lessee.Request) netip.Addr {
 	r.Families = [][]lessee.Pool{{{Name: "p", Ranges: ranges, Plenty: 3, Detail: func(netip.Addr) json.RawMessage {
 		return json.RawMessage(`{"pool":"p"}`)
 	}}}}
-	got, err := l.Acquire(t.Context(), r)
+	got, err := r.Of(t.Context(), l)
 	if err != nil || len(got) != 1 {
 		t.Fatalf("acquired %v, %v", got, err)
 	}

@@ -31,11 +31,28 @@ type Feature interface {
 	Loops() []Loop
 	// Resync is called each time the agent has compared its leases with the blocks.
 	Resync()
-	// Candidates returns the feature's part in a CNI ADD that the journal cannot answer, or nil. It may change the
-	// fields Bare and Given. An error fails the ADD.
-	Candidates(context.Context, *Addition) (Candidates, error)
-	// Amend may change the result of an ADD of a known pod, before the plugin gets it.
-	Amend(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry, *cni.AddResult) error
+	// Join is called once for each CNI ADD that the journal cannot answer. An error fails the ADD.
+	Join(context.Context, Addition) (Joined, error)
+	// Handle says how the plugins have to handle an interface of a known pod that has got these entries.
+	Handle(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry) (Handling, error)
+}
+
+// Joined is what a feature brings to an ADD.
+type Joined struct {
+	// Part is nil if the feature has none in this ADD.
+	Part Part
+	// IPAMClaim is the one that the interface names, or the zero value.
+	IPAMClaim selection.IPAMClaim
+	// Profile is [selection.Input.Profile].
+	Profile []string
+}
+
+// Handling says in which ways an interface differs from that of an ordinary pod.
+type Handling struct {
+	// ForGuest is set if a virtual machine takes the interface over, with its addresses.
+	ForGuest bool
+	// InUseElsewhere is set if another pod has the addresses on purpose, so that a probe would find it.
+	InUseElsewhere bool
 }
 
 // Loop is work that runs until ctx ends. An error ends the agent.
@@ -44,13 +61,13 @@ type Loop func(ctx context.Context) error
 // NoFeature is the [Feature] that does nothing.
 type NoFeature struct{}
 
-func (NoFeature) Serve(context.Context) error                               { return nil }
-func (NoFeature) Watch() error                                              { return nil }
-func (NoFeature) Loops() []Loop                                             { return nil }
-func (NoFeature) Resync()                                                   {}
-func (NoFeature) Candidates(context.Context, *Addition) (Candidates, error) { return nil, nil }
-func (NoFeature) Amend(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry, *cni.AddResult) error {
-	return nil
+func (NoFeature) Serve(context.Context) error                    { return nil }
+func (NoFeature) Watch() error                                   { return nil }
+func (NoFeature) Loops() []Loop                                  { return nil }
+func (NoFeature) Resync()                                        {}
+func (NoFeature) Join(context.Context, Addition) (Joined, error) { return Joined{}, nil }
+func (NoFeature) Handle(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry) (Handling, error) {
+	return Handling{}, nil
 }
 
 // Parts is what a feature may use of the agent.

@@ -11,8 +11,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Prepare may assign and pin ("place") the first addresses of an identity, such as a StatefulSet pod's name,
-// before the pod's ADD ([Request.PlaceAhead]). The ADD then does not wait for the API server. The caller
+// An early round makes an identity's requests after its pod is bound to this node, so that the ADD does not wait for
+// the API server. It confirms or takes over the kept addresses, and leaves an interface alone for which the journal has
+// an address of this very pod.
+//
+// With [Plan.PlaceAhead] it also assigns and pins ("places") the identity's first addresses. The caller
 // cannot predict the whole ADD, so such an address belongs to the identity only once an ADD has asked for it
 // ([Entry.Ahead]). Until then the address is given up
 //
@@ -28,45 +31,21 @@ import (
 // sends the ADD within seconds, unless something else delays the pod, such as a volume.
 const preparedAddrTimeout = 5 * time.Minute
 
-// pinAddressesBeforeAdd assigns and pins addresses before the pod's ADD, if the pod's identity (a StatefulSet
-// pod's name or a virtual machine) has no address of any IP family. After a restore, the SpiderEndpoint may
-// list addresses that have no pin. pinAddressesBeforeAdd then leaves the decision to the ADD, because giving
-// such addresses up later would remove them from the SpiderEndpoint.
-func (l *Lessee) pinAddressesBeforeAdd(ctx context.Context, r Request, families [][]Pool) error {
-	if ep, err := l.endpoints.fetch(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
-		return err
-	}
-	found, _, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
-	l.stock.unreserveAll(found)
-	if err != nil || len(found) > 0 {
-		return err
-	}
-	r.ahead = true
-	placed, err := l.pickAndPinNewAddrs(ctx, &r, families, nil)
-	defer l.stock.unreserveAll(placed)
-	if err == nil {
-		_, err = l.assignAddrs(&r, slices.Clone(placed))
-	}
-	if err != nil {
-		l.Forget(r.Owner.PodUID) // The ADD continues the placement, and reads the endpoint again.
-	}
-	return err
-}
-
-// mayReuseEarlierAddr reports whether the SpiderEndpoint lists an address that an earlier pod used on another
-// interface. The ADD may find that this address is in the requested network, and reuse it. A rebuilt journal cannot tell
-// such an address from the pod's own.
-func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *lease.Endpoint) bool {
+// mayPlaceAhead reports whether an early round may pin new addresses. It may not if the endpoint lists any for the
+// interface, as after a restore, because giving the new ones up would remove those. Nor may it if the endpoint lists one
+// that an earlier pod used on another interface, which the ADD may find to be in the requested network. A rebuilt journal
+// cannot tell such an address from the pod's own.
+func (l *Lessee) mayPlaceAhead(r *Round) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(ep.Addresses, func(a lease.EndpointAddress) bool {
+	return r.PlaceAhead && !slices.ContainsFunc(r.Holdings.Endpoint.Addresses, func(a lease.EndpointAddress) bool {
 		e := l.journal.entries[a.Addr]
 		keptFromEarlierPod := e.Prepared() && !e.Ahead
-		return e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod || e.SandboxUnknown()
+		return a.Interface == r.Owner.Interface || e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod || e.SandboxUnknown()
 	})
 }
 
-// GiveUp undoes [Lessee.Prepare] for a pod that will send no further ADD. Addresses that were newly pinned
+// GiveUp undoes the early rounds of a pod that will send no further ADD. Addresses that were newly pinned
 // for the pod are given up, and [Lessee.Tidy] later removes their pins. Addresses that the pod took over from
 // an earlier pod are retained for the next pod. GiveUp reports whether it changed any address.
 func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
@@ -105,7 +84,7 @@ func (l *Lessee) markForUnpinning(e Entry) Entry {
 	return e
 }
 
-// takeBackPreparedAddr takes back an address that [Lessee.Prepare] assigned and no ADD asked for. A newly pinned
+// takeBackPreparedAddr takes back an address that an early round assigned and no ADD asked for. A newly pinned
 // address is given up. Any other address is retained for the next pod. The caller holds l.mu.
 func (l *Lessee) takeBackPreparedAddr(e Entry) {
 	if e.Ahead {
@@ -130,11 +109,11 @@ func (l *Lessee) expireAddrsAwaitingAdd() {
 
 // unpinUnrequestedAddrs unpins the addresses that were pinned in advance for the request's interface, but that the
 // request does not ask for, and those that an external host uses. The caller holds the lock of [identityLocks.lock].
-func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Request) error {
+func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Round) error {
 	l.mu.Lock()
 	var misplaced []Entry
 	for _, e := range l.journal.entries {
-		if e.isUnrequested() && e.Identity() == r.identity() && (e.UsedBy != "" || !r.asksFor(e.Addr)) {
+		if e.isUnrequested() && e.Identity() == r.Identity() && (e.UsedBy != "" || !r.asksFor(e.Addr)) {
 			misplaced = append(misplaced, l.markForUnpinning(e))
 		}
 	}
@@ -147,10 +126,10 @@ func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Request) error {
 	return nil
 }
 
-// asksFor reports whether addr is in one of the request's pools, and the request names no other static
+// asksFor reports whether addr is in one of the plan's pools, and the plan names no other static
 // address of that family.
-func (r *Request) asksFor(addr netip.Addr) bool {
-	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
+func (p *Plan) asksFor(addr netip.Addr) bool {
+	return p.allowsAddr(addr) && anyPoolContains(p.Pools(), addr)
 }
 
 // removeFromEndpoint removes an entry's address from the SpiderEndpoint. The address's pin is already gone. No other

@@ -78,8 +78,8 @@ func TestPlacedAddressIsResumedOnlyAfterAnAddOnAnyNode(t *testing.T) {
 				b.del(b.add(w.member("web-0", b), v4))
 				a.watch(0)
 			}
-			got, err := a.Resume(w.Context(), w.member("web-0", a).request("sandbox"))
-			if err != nil || (len(got) == 1 && got[0].Addr == placed) != wasUsed {
+			got, err := a.Acquire(w.Context(), w.member("web-0", a).request("sandbox"))
+			if (len(got) == 1 && got[0].Addr == placed) != wasUsed || errors.Is(err, lessee.ErrNoPool) == wasUsed {
 				t.Errorf("%s was used: %t, and the pod without pools gets %v, %v", placed, wasUsed, got, err)
 			}
 		})

@@ -182,7 +182,7 @@ func TestLesseeLeavesThePinOfAMachineThatAnotherPodStillUses(t *testing.T) {
 		w.cluster.DeletePod(namespace, target.name)
 		third := w.launch("vm", "launcher-3", b)
 		r := third.request("sandbox-3", storage)
-		r.Match = func(lease.Kept) lease.Match { return lease.NoMatch }
+		r.Judge = func(c *lease.Candidate) { c.Match = lease.NoMatch }
 		if _, err := b.Acquire(w.Context(), r); err != nil {
 			t.Fatal(err)
 		}

@@ -63,7 +63,7 @@ func (l *Lessee) prepareRecordingPodInPin(ctx context.Context, pin lease.Pin, po
 // shows the pod whose node leased the address last.
 func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	r := Request{Owner: e.Owner, Namespace: e.Namespace, Pod: e.Pod, Kind: e.Kind, Bearer: e.Bearer}
-	done, err := l.identities.lock(ctx, r.identity())
+	done, err := l.identities.lock(ctx, r.Identity())
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func newLessor(b *testing.B, addresses int) *lessor {
 // acquire is an ADD that must succeed.
 func (n *lessor) acquire(b *testing.B, uid string) []lessee.Entry {
 	p := pod{name: "web", uid: uid}
-	got, err := n.Acquire(b.Context(), p.request("container-of-"+uid, n.pool))
+	got, err := p.request("container-of-"+uid, n.pool).Of(b.Context(), n.Lessee)
 	if err != nil || len(got) != 1 {
 		b.Fatalf("got %v, %v", got, err)
 	}

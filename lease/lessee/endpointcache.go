@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// endpointCache holds the SpiderEndpoint that Prepare or an ADD has last read or written for each pod, so that
-// the calls for one pod share one read.
+// endpointCache holds the SpiderEndpoint that a round has last read or written for each pod, so that
+// the rounds of one pod share one read.
 //
 // No watch updates it. That is safe because an endpoint counts only with its pin, and because a write is guarded by
 // the cached version. After a failure, the caller forgets the pod.

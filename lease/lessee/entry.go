@@ -74,7 +74,7 @@ type Entry struct {
 	Sticky bool `json:"sticky,omitempty"`
 	// Origin decides whether the pod gets another address after a conflict ([Entry.Replaceable]).
 	Origin Origin `json:"origin,omitempty"`
-	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
+	// Ahead is set if an early round has newly pinned the address in advance, and no ADD has asked for it
 	// yet.
 	Ahead bool `json:"ahead,omitempty"`
 	// Evicted is set if [Lessee.Evict] or [Lessee.SetAside] has given the address up.

@@ -1,10 +1,10 @@
 package lessee_test
 
 import (
-	"encoding/json"
 	"net/netip"
 	"testing"
 
+	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -12,7 +12,11 @@ import (
 func (n *node) addFitting(p pod, of lessee.Pool) netip.Addr {
 	n.w.Helper()
 	r := p.request("c-"+p.uid, of)
-	r.Fits = func(addr netip.Addr, _ json.RawMessage) bool { return of.Ranges.Contains(addr) }
+	r.Judge = func(c *lease.Candidate) {
+		if c.Whence == lease.Elsewhere && !of.Ranges.Contains(c.Addr) {
+			c.Refusal = lease.LostByMove
+		}
+	}
 	entries, err := n.Acquire(n.w.Context(), r)
 	if err != nil {
 		n.w.Fatal(err)

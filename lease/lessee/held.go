@@ -19,7 +19,7 @@ func pinsOfSinglePods(b *lease.Block) []lease.Pin {
 
 // pickHeldAddr leases and reserves an address of the pools that is pinned to the request's own pod and
 // interface. It returns false if there is none, or if another node has not yielded it yet.
-func (l *Lessee) pickHeldAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+func (l *Lessee) pickHeldAddr(ctx context.Context, r *Round, pools []Pool) (e Entry, ok bool, err error) {
 	if r.ahead { // Only an ADD shows that the pod's earlier sandbox has ended.
 		return Entry{}, false, nil
 	}

@@ -35,11 +35,11 @@ func (k *identityLocks) lock(ctx context.Context, id lease.Identity) (done func(
 // reconciled with its block.
 func (k *identityLocks) validateAndLock(ctx context.Context, r *Request) (done func(), err error) {
 	if r.Sticky {
-		if err := r.identity().Validate(); err != nil {
+		if err := r.Identity().Validate(); err != nil {
 			return nil, err
 		}
 	}
-	return k.lock(ctx, r.identity())
+	return k.lock(ctx, r.Identity())
 }
 
 // lockPins waits until no other call, Adopt included, is in progress for a pod name or virtual machine. The

@@ -1,7 +1,6 @@
 package lessee_test
 
 import (
-	"encoding/json"
 	"errors"
 	"net/netip"
 	"testing"
@@ -124,7 +123,7 @@ func TestIdentityWaitsForTheSurveyOfThePoolInItsEndpoint(t *testing.T) {
 			w.Fatal(err)
 		}
 		r := w.member("web-0", a).request("c1", pool("p", 0, "10.0.0.1-10.0.0.9"))
-		r.Unsurveyed = func(json.RawMessage) bool { return true }
+		r.Judge = func(c *lease.Candidate) { c.Unsurveyed = true }
 		if got, err := a.Acquire(w.Context(), r); !errors.Is(err, lessee.ErrUnsurveyed) {
 			w.Fatalf("before the survey: %v, %v", got, err)
 		}

@@ -5,11 +5,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // claimed pins an address to an IPAMClaim, and returns a pod of a machine with its request for that address.
-func (w *world) claimed(n *node, static string) (pod, lessee.Request) {
+func (w *world) claimed(n *node, static string) (pod, leasetest.Ask) {
 	launcher := w.launch("vm", "launcher-1", n)
 	r := launcher.choosing("c1", pool("p", 0, "10.0.0.1-10.0.0.9"), static)
 	r.HeldFor = lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: r.Namespace, Name: "vm.lan"}.Identity()

@@ -22,12 +22,12 @@ type Origin string
 const (
 	// OriginPicked means that the address is any free one of its pool.
 	OriginPicked Origin = "picked"
-	// OriginNamed means that the pod has asked for this address ([Request.Chosen]).
+	// OriginNamed means that the pod has asked for this address ([Plan.Chosen]).
 	OriginNamed Origin = "named"
 )
 
 // originOf returns the origin of an address that the request assigns. candidate is the entry that it has found or made.
-func (r *Request) originOf(candidate *Entry) (origin Origin) {
+func (r *Round) originOf(candidate *Entry) (origin Origin) {
 	if candidate.Owner == r.Owner {
 		origin = candidate.Origin
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
 // launch creates a pod that runs a virtual machine, beside those that run it already.
@@ -88,7 +88,7 @@ func TestRecalledPodStaysItsMachines(t *testing.T) {
 		vm := w.launch("vm", "launcher-1", a)
 		s := a.add(vm, p)
 		a.restart()
-		entries, err := a.Recall(w.Context(), lessee.Request{
+		entries, err := a.Recall(w.Context(), leasetest.Ask{
 			Owner: vm.owner(), Container: "later", Namespace: namespace, Pod: vm.name,
 		})
 		if err != nil || len(entries) != 1 || entries[0].Addr != s.addrs[0] {

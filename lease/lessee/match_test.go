@@ -33,14 +33,10 @@ func (n *node) addIn(p pod, ifname string, network lessee.Pool) netip.Addr {
 	n.w.Helper()
 	r := p.request("sandbox-"+p.uid, network)
 	r.Owner.Interface = ifname
-	r.Match = func(k lease.Kept) lease.Match {
-		switch {
-		case !network.Ranges.Contains(k.Addr):
-			return lease.NoMatch
-		case k.Interface == ifname:
-			return lease.SamePlace
+	r.Judge = func(c *lease.Candidate) {
+		if c.Match = max(c.Match, lease.SameNetwork); !network.Ranges.Contains(c.Addr) {
+			c.Match = lease.NoMatch
 		}
-		return lease.SameNetwork
 	}
 	entries, err := n.Acquire(n.w.Context(), r)
 	if err != nil || len(entries) != 1 {

@@ -7,7 +7,7 @@ type Phase uint8
 
 // These are the phases of an entry. Beside the transitions of the states in the package comment, they have these:
 //
-//	Retained, or free    -> Prepared             Prepare. A free address is placed ahead ([Entry].Ahead)
+//	Retained, or free    -> Prepared             an early round. A free address is placed ahead ([Entry].Ahead)
 //	Prepared             -> Answered             ADD
 //	Prepared             -> Retained             GiveUp; Unrequested instead if it was placed ahead
 //	Retained             -> Unrequested          Evict
@@ -22,7 +22,7 @@ type Phase uint8
 const (
 	// PhaseFree is the phase of the zero Entry.
 	PhaseFree Phase = iota
-	// PhasePrepared means that [Lessee.Prepare] has assigned the address, and no ADD has asked for it yet.
+	// PhasePrepared means that an early round has assigned the address, and no ADD has asked for it yet.
 	PhasePrepared
 	// PhaseAnswered means that a known sandbox has the address, so that a DEL can release it.
 	PhaseAnswered

@@ -13,10 +13,20 @@ import (
 // pods have ([Pool.Unsurveyed]).
 var ErrUnsurveyed = errors.New("it is not known yet which addresses of the pool are in use")
 
+// ExhaustedError means that no address is left in any of the pools.
+type ExhaustedError struct {
+	Pools []string
+}
+
+// Error names the pools. The wording is the same as in Spiderpool's error, because programs match it.
+func (e *ExhaustedError) Error() string {
+	return fmt.Sprintf("all IP addresses used out in pools %q", e.Pools)
+}
+
 // pickAddresses chooses one free address for each IP family, and reserves it. If no address is
 // free, the node leases more. If one family fails, no address stays reserved. A node that cannot record an
 // assignment picks nothing, because its pods would keep addresses from those of other nodes.
-func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
+func (l *Lessee) pickAddresses(ctx context.Context, r *Round, families [][]Pool) (picked []Entry, err error) {
 	if l.DiskError() != nil {
 		if err := l.CheckDisk(); err != nil {
 			return nil, err
@@ -49,7 +59,7 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 //  4. Claim from the listed blocks of the others.
 //
 // If these find no address, the pod gets one that is pinned to it (held.go).
-func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool) (Entry, error) {
+func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Round, pools []Pool) (Entry, error) {
 	if addr, ok := r.staticAddrFor(pools); ok {
 		return l.pickStaticAddr(ctx, r, pools, addr)
 	}
@@ -97,7 +107,7 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool
 }
 
 // newCandidate returns the entry of an address of a pool that the request has reserved, and has yet to be assigned.
-func (r *Request) newCandidate(addr netip.Addr, p Pool, origin Origin) Entry {
+func (r *Round) newCandidate(addr netip.Addr, p Pool, origin Origin) Entry {
 	e := r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr))
 	e.Origin = origin
 	return e
@@ -118,7 +128,7 @@ func (l *Lessee) ClaimAhead(ctx context.Context, p Pool, probes int) error {
 	return l.claims.claimAhead(ctx, p, probes)
 }
 
-// Await appends a pod's interface to the wait queue of the pools, after [Lessee.Acquire] found no address for
+// Await appends a pod's interface to the wait queue of the pools, after [Round.Acquire] found no address for
 // it. Until leave is called, the interface gets a free address of these pools before later pods do. When the
 // node leases more addresses, it also takes one for this interface. Call leave as soon as the interface has
 // an address or has given up.
@@ -137,6 +147,6 @@ func (l *Lessee) Await(owner Owner, pools []string) (leave func()) {
 
 // Freed returns a channel that is closed when an address may have become free for a pod of this node: an
 // address has cooled down here, was claimed, or was yielded by another node in a block that this node
-// watches. Call Freed before [Lessee.Acquire] and wait for the channel after it, so that no address is
+// watches. Call Freed before [Round.Acquire] and wait for the channel after it, so that no address is
 // missed.
 func (l *Lessee) Freed() <-chan struct{} { return l.waiters.nextWake() }

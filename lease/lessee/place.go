@@ -8,259 +8,169 @@ import (
 	"net/netip"
 	"slices"
 
-	"go4.org/netipx"
-
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxPinningAttempts limits the attempts to find or pin a pod's addresses when updates conflict.
+// maxPinningAttempts limits the attempts to change a pin or an endpoint when updates conflict.
 const maxPinningAttempts = 4
 
 // ErrPodMoved means that the pod of a request is not on this node, or that its name
 // belongs to a pod with another UID.
 var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 
-// Prepare does the API requests for a pod with pinned addresses in advance, after the pod is bound to this
-// node and before its ADD. It confirms an address that is retained here, or takes over an address that is
-// leased to another node. A pod that has no address yet gets new addresses only with [Request.PlaceAhead]
-// (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container. Prepare leaves an
-// interface alone that a sandbox has an address for, even one whose lease is gone.
-func (l *Lessee) Prepare(ctx context.Context, r Request) error {
-	done, err := l.identities.validateAndLock(ctx, &r)
-	if err != nil {
-		return err
-	}
-	defer done()
-	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
-		return err
-	}
-	got, missing := l.reserveOwnedAddrs(&r, r.Families, true) // The ADD chooses between a copied and a kept address.
-	defer l.stock.unreserveAll(got)
-	isAnswered := func(e *Entry) bool { return e.Owner == r.Owner && e.Answered() }
-	if len(missing) == 0 || len(l.Where(isAnswered)) > 0 {
-		return nil
-	}
-	if err := l.Ready(); err != nil {
-		return err
-	}
-	found, _, err := l.findPinnedAddrs(ctx, &r, missing)
-	defer l.stock.unreserveAll(found)
-	if err == nil && r.PlaceAhead && len(got)+len(found) == 0 {
-		return l.pinAddressesBeforeAdd(ctx, r, missing)
-	}
-	if err != nil || len(found) < len(missing) {
-		return err
-	}
-	_, err = l.assignAddrs(&r, slices.Concat(got, found))
-	return err
-}
-
-// Resume is like [Lessee.Acquire], but returns only addresses that are already pinned for the pod, of any
-// pool and IP family. It returns nil if there are none. Use it for a StatefulSet pod whose pools cannot be
-// determined any more. The request needs no pools.
-func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.identities.lock(ctx, r.identity())
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	// An address that was pinned in advance is not the pod's until an ADD has asked for it, here or on another node.
-	awaitsAdd := func(e *Entry) bool { return e.isUnrequested() && e.Identity() == r.identity() && !l.hasLeaseMoved(e) }
-	if err := l.Ready(); err != nil || len(l.Where(awaitsAdd)) > 0 {
-		return nil, err
-	}
-	found, left, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
-	defer l.stock.unreserveAll(found)
-	if err == nil && len(left) > 0 {
-		err = l.checkNoRequiredAddrIsReplaced(ctx, &r, left)
-	}
-	if err != nil || len(found) == 0 || r.lacksStaticAddr(found) {
-		l.Forget(r.Owner.PodUID) // The next call reads the endpoint again.
-		return nil, err
-	}
-	return l.assignAddrs(&r, slices.Clone(found))
-}
-
-// catchAllPoolsPerFamily returns two catch-all pools: all IPv4 addresses and all IPv6 addresses. They serve
-// to find a pod's pinned addresses, and not to pick new ones.
-func catchAllPoolsPerFamily() [][]Pool {
-	var families [][]Pool
-	for _, everything := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-		var b netipx.IPSetBuilder
-		b.AddPrefix(netip.PrefixFrom(everything, 0))
-		ranges, err := b.IPSet()
-		if err == nil { // A valid prefix causes no error.
-			families = append(families, []Pool{{IPv6: everything.Is6(), Ranges: ranges}})
+// assignPinnedAddrs assigns addresses to the pod of an identity. The pod gets those that are already pinned for it,
+// whichever node leases them, and newly pinned ones in the remaining IP families.
+func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Round, got []Entry, missing [][]Pool) ([]Entry, error) {
+	found, left, err := l.takeKeptAddrs(ctx, r, missing)
+	if err == nil && len(got)+len(found) == 0 && r.isContentWithOtherFamilies(missing) {
+		if found, _, err = l.takeKeptAddrs(ctx, r, bothFamilies()); len(found) > 0 {
+			left = nil
 		}
 	}
-	return families
-}
-
-// ReadEndpoint returns the SpiderEndpoint from which the next call for the request will start. That call does not
-// read it again. The result may be the zero value if the journal has an address of this very pod for the interface,
-// because the call may then need no endpoint. The request needs no pools.
-func (l *Lessee) ReadEndpoint(ctx context.Context, r Request) (lease.Endpoint, error) {
-	done, err := l.identities.validateAndLock(ctx, &r)
-	if err != nil {
-		return lease.Endpoint{}, err
+	copies, left := l.reserveOwnedAddrs(r, left, true)
+	found = append(found, copies...)
+	if err == nil && r.IsEarly() && len(left) > 0 {
+		if r.ahead = len(found) == 0 && l.mayPlaceAhead(r); !r.ahead {
+			l.stock.unreserveAll(found)
+			return nil, nil
+		}
 	}
-	defer done()
-	known := l.Where(func(e *Entry) bool { return e.Owner == r.Owner && (e.State == Retained || e.State == Assigned) })
-	if len(known) > 0 || l.Ready() != nil {
-		ep, _ := l.endpoints.cached(r.Owner.PodUID)
-		return ep, nil
+	// The collector takes an address for given up if a pod runs and its endpoint lacks it.
+	if needsEndpoint := len(left) > 0 || r.foundUnlisted; err == nil && needsEndpoint {
+		var fresh []Entry
+		fresh, err = l.pickAndPinNewAddrs(ctx, r, left, slices.Concat(got, found))
+		found = append(found, fresh...)
 	}
-	return l.endpoints.fetch(ctx, &r)
-}
-
-// Forget drops the data that Prepare has read for a pod. Call it when the pod is gone.
-func (l *Lessee) Forget(podUID string) { l.endpoints.forget(podUID) }
-
-// assignPinnedAddrs assigns addresses to the pod of a StatefulSet or virtual machine. The pod gets the addresses
-// that are already pinned for it, whichever node leases them. It gets newly pinned addresses in the remaining
-// IP families.
-func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
-	var err error
-	for range maxPinningAttempts {
-		var found []Entry
-		var left [][]Pool
-		found, left, err = l.findPinnedAddrs(ctx, r, missing)
-		ep, _ := l.endpoints.cached(r.Owner.PodUID)
-		if err == nil && len(got)+len(found) == 0 && !r.OnlyChosen && !hasAddrOfFamilies(&ep, r.Owner.Interface, missing) {
-			// A pod whose pinned addresses are all in other IP families keeps them, and gets no new ones.
-			if found, _, err = l.findPinnedAddrs(ctx, r, catchAllPoolsPerFamily()); len(found) > 0 {
-				left = nil
-			}
-		}
-		copies, left := l.reserveOwnedAddrs(r, left, true)
-		found = append(found, copies...)
-		// The collector takes an address for given up if a pod runs and its endpoint lacks it.
-		if needsEndpoint := len(left) > 0 || r.foundUnlisted; err == nil && needsEndpoint {
-			var fresh []Entry
-			fresh, err = l.pickAndPinNewAddrs(ctx, r, left, slices.Concat(got, found))
-			found = append(found, fresh...)
-		}
-		if err == nil {
-			defer l.stock.unreserveAll(found)
-			return l.assignAddrs(r, slices.Concat(got, found))
-		}
-		l.stock.unreserveAll(found)
-		l.Forget(r.Owner.PodUID)
-		if !errors.Is(err, lease.ErrConflict) && !r.recoverPinMissingFromEndpoint(err, missing) {
-			return nil, err
-		}
+	if err == nil {
+		defer l.stock.unreserveAll(found)
+		return l.assignAddrs(r, slices.Concat(got, found))
+	}
+	l.stock.unreserveAll(found)
+	l.Forget(r.Owner.PodUID) // The next round reads the endpoint again.
+	if own, ok := r.ownPinMissingFromEndpoint(err); ok {
+		r.Kept, r.ahead = slices.Concat([]lease.Candidate{own}, r.Kept), false
+		return l.assignPinnedAddrs(ctx, r, got, missing)
 	}
 	return nil, err
 }
 
-func hasAddrOfFamilies(e *lease.Endpoint, ifname string, families [][]Pool) bool {
-	return slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool {
-		return slices.ContainsFunc(families, func(pools []Pool) bool { return isFamilyOfPools(pools, a.Addr) })
-	})
+// isContentWithOtherFamilies reports whether an interface whose pinned addresses are all in other IP families keeps
+// them, and gets no new ones.
+func (r *Round) isContentWithOtherFamilies(missing [][]Pool) bool {
+	listed := r.Holdings.Endpoint.Of(r.Owner.Interface)
+	return !r.OnlyChosen && !slices.ContainsFunc(listed, func(a lease.EndpointAddress) bool { return hasFamilyOf(missing, a.Addr) })
 }
 
-// findPinnedAddrs reserves and returns the addresses that are already pinned for the request's pod. left holds the
-// pools of each IP family that has no such address. That costs one read of the SpiderEndpoint, and for an
-// address that is retained on this node one read of its block.
-func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
-	for _, pools := range missing {
-		e, ok, err := l.findBestPinnedAddr(ctx, r, pools)
-		if err != nil {
+// assignOnlyPinnedAddrs serves an interface whose pools cannot be determined any more. It gets the addresses of all IP
+// families that are pinned for it, and rather none than lose one of them.
+func (l *Lessee) assignOnlyPinnedAddrs(ctx context.Context, r *Round) ([]Entry, error) {
+	if err := l.checkMayGoBeyondJournal(r); err != nil {
+		return nil, err
+	}
+	// An address that was pinned in advance is not the pod's until an ADD has asked for it, here or on another node.
+	if len(l.Where(func(e *Entry) bool { return e.isUnrequested() && e.Identity() == r.Identity() && !l.hasLeaseMoved(e) })) > 0 {
+		return nil, ErrNoPool
+	}
+	found, left, err := l.takeKeptAddrs(ctx, r, bothFamilies())
+	defer l.stock.unreserveAll(found)
+	if err == nil {
+		err = l.checkNoRequiredAddrIsReplaced(ctx, r, left)
+	}
+	if err != nil || len(found) == 0 || r.lacksStaticAddr(found) {
+		l.Forget(r.Owner.PodUID)
+		return nil, cmp.Or(err, ErrNoPool)
+	}
+	return l.assignAddrs(r, slices.Clone(found))
+}
+
+// takeKeptAddrs reserves and returns the first kept address of each IP family that it can get. left has the families
+// without one.
+func (l *Lessee) takeKeptAddrs(ctx context.Context, r *Round, families [][]Pool) (found []Entry, left [][]Pool, err error) {
+	for _, pools := range families {
+		e, ok, err := l.takeKeptAddr(ctx, r, pools)
+		switch {
+		case err != nil:
 			return found, nil, err
-		}
-		if ok && r.OnlyChosen && !r.allowsAddr(e.Addr) {
-			l.stock.unreserve(e.Addr)
-			ok = false
-		}
-		if ok {
+		case ok:
 			found = append(found, e)
-		} else {
+		default:
 			left = append(left, pools)
 		}
 	}
 	return found, left, nil
 }
 
-// findBestPinnedAddr looks among the pod's pinned addresses of one IP family for the address that suits the
-// requested interface best. The journal goes before the endpoint, which is written in the background, unless another
-// node has written that: a pod there may have got other addresses than the journal knows. The endpoint's order also
-// breaks a tie, so that every node makes the same choice until that is recorded.
-func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
-	ep, err := l.endpoints.fetch(ctx, r)
-	if err == nil {
-		err = l.refreshDisputedLeases(ctx, r, &ep, pools)
-	}
-	isFromOtherNode := ep.Node != "" && ep.Node != l.node.Name
-	for match := lease.SamePlace; match > lease.NoMatch && !ok && err == nil; match-- {
-		first, second := l.findRetainedAddr, l.findPinnedAddrInEndpoint
-		if isFromOtherNode || l.isTie(r, &ep, pools, match) {
-			first, second = second, first
+func (l *Lessee) takeKeptAddr(ctx context.Context, r *Round, pools []Pool) (e Entry, ok bool, err error) {
+	for _, c := range r.Kept {
+		switch {
+		case c.Refusal != "" || !isFamilyOfPools(pools, c.Addr):
+		case c.Source == lease.FromJournal:
+			e, ok, err = l.takeRetainedAddr(ctx, r, c.Addr)
+		case c.Source == lease.FromEndpoint:
+			e, ok, err = l.takeListedAddr(ctx, r, &c)
 		}
-		if e, ok, err = first(ctx, r, pools, match); !ok && err == nil {
-			e, ok, err = second(ctx, r, pools, match)
+		if ok || err != nil {
+			break
 		}
 	}
 	return e, ok, err
 }
 
-// findRetainedAddr looks in the journal for the address of the pod's predecessor, and reads the block to confirm
-// that the pin still exists. If the predecessor has not released the address, findRetainedAddr also asks the API
-// server whether the request's pod is the current one.
-func (l *Lessee) findRetainedAddr(ctx context.Context, r *Request, pools []Pool, match lease.Match) (Entry, bool, error) {
-	e, ok := l.reserveRetainedAddr(r, pools, match)
-	if !ok {
-		return Entry{}, false, nil
+// takeRetainedAddr reserves an address of the journal, and reads the block to confirm that the pin still exists. If the
+// pod's predecessor has not released the address, it also asks the API server whether the round's pod is the current one.
+func (l *Lessee) takeRetainedAddr(ctx context.Context, r *Round, addr netip.Addr) (Entry, bool, error) {
+	l.mu.Lock()
+	e := l.journal.entries[addr]
+	ok := e.isKeptFor(r.Identity()) && l.cache.isLeased(addr) && !l.stock.isReserved(addr)
+	if ok {
+		l.stock.reserve(addr)
 	}
-	if e.Prepared() && e.Owner.PodUID == r.Owner.PodUID {
-		return e, true, nil // Prepare has confirmed the address for this pod.
+	l.mu.Unlock()
+	if isConfirmed := e.Prepared() && e.Owner.PodUID == r.Owner.PodUID; !ok || isConfirmed {
+		return e, ok, nil
 	}
-	err := l.checkPodMaySucceed(ctx, r, e.Addr)
+	err := l.checkPodMaySucceed(ctx, &r.Request, addr)
 	if err == nil {
-		ok, err = l.confirmPin(ctx, r, e.Addr)
+		ok, err = l.confirmPin(ctx, &r.Request, addr)
 	}
 	if err != nil || !ok {
-		l.stock.unreserve(e.Addr)
+		l.stock.unreserve(addr)
 		return Entry{}, false, err
 	}
 	return e, true, nil
 }
 
-// reserveRetainedAddr reserves the address that the pod or its predecessor had most recently, and returns its
-// journal entry. Only pinned addresses count that are Retained or Assigned, and that have the rating match.
-func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match lease.Match) (Entry, bool) {
-	id := r.identity()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var newest Entry
-	for _, e := range l.journal.entries {
-		isOwned := e.State == Retained || e.State == Assigned
-		// If the entry lacks the pool, the address is left to findPinnedAddrInEndpoint: the endpoint may have
-		// the pool.
-		if e.Sticky && e.Identity().Same(id) && isFamilyOfPools(pools, e.Addr) && !l.stock.isReserved(e.Addr) && e.PoolKnown() &&
-			l.cache.isLeased(e.Addr) && isOwned && l.isAllowedAtMatchLevel(r, e.asMatchCandidate(), match) && enteredStateLater(&e, &newest) {
-			newest = e
+// takeListedAddr reserves an address of the endpoint, if its block also pins it for the pod. A survey writes its pins
+// before it finishes, and the plan is older than the read of the block, so a surveyed pool has no pin to come.
+func (l *Lessee) takeListedAddr(ctx context.Context, r *Round, c *lease.Candidate) (Entry, bool, error) {
+	ok, err := l.obtainPinnedAddr(ctx, &r.Request, &lease.EndpointAddress{Addr: c.Addr, Detail: c.Detail})
+	if err == nil && !ok && c.Unsurveyed {
+		err = fmt.Errorf("the pool of %s, which the endpoint names: %w", c.Addr, ErrUnsurveyed)
+	}
+	if err != nil || !ok {
+		return Entry{}, false, err
+	}
+	r.foundUnlisted = r.foundUnlisted || !r.Holdings.Endpoint.Has(c.Addr)
+	return r.newJournalEntry(c.Addr, "", l.now(), c.Detail), true, nil
+}
+
+// checkNoRequiredAddrIsReplaced fails if the interface would lose a pinned address of these families that it must keep.
+// Without pools that is each of its addresses, because no other can take its place.
+func (l *Lessee) checkNoRequiredAddrIsReplaced(ctx context.Context, r *Round, families [][]Pool) error {
+	for _, c := range r.Kept {
+		isRequired := c.Blocks != nil || c.Loss != "" && len(r.Families) == 0
+		if !isRequired || c.Source != lease.FromEndpoint || c.Refusal == lease.Overridden || !hasFamilyOf(families, c.Addr) {
+			continue
+		}
+		b, err := l.blocks.read(ctx, lease.BlockOf(c.Addr))
+		if err != nil {
+			return err
+		}
+		if b.IsPinnedTo(c.Addr, r.Identity()) {
+			return cmp.Or(c.Blocks, ErrNoPool)
 		}
 	}
-	if !newest.Addr.IsValid() {
-		return Entry{}, false
-	}
-	l.stock.reserve(newest.Addr)
-	return newest, true
-}
-
-// isAllowedAtMatchLevel reports whether the requested interface may get the pinned address k, and the request
-// rates k as exactly match. The caller holds l.mu.
-func (l *Lessee) isAllowedAtMatchLevel(r *Request, k lease.Kept, match lease.Match) bool {
-	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
-	e := l.journal.entries[k.Addr]
-	isOnNoInterface := e.SandboxUnknown() && r.LacksAddress != nil && r.LacksAddress(e.Owner.Interface, e.Addr)
-	isAvailable := isOnNoInterface || !l.isOnOtherInterface(r, k.Addr)
-	return isAllowed && isAvailable && r.matchLevelOf(k) == match
-}
-
-// enteredStateLater reports whether x entered its state later than y. The zero Entry comes before all others.
-func enteredStateLater(x, y *Entry) bool {
-	return cmp.Or(x.Since.Compare(y.Since), -x.Addr.Compare(y.Addr)) > 0 || !y.Addr.IsValid()
+	return nil
 }
 
 // confirmPin reads the block from the cluster, and reports whether addr is leased to this node and pinned for
@@ -272,7 +182,7 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 		return false, err
 	}
 	pin, ok := b.PinAt(addr)
-	if !ok || !pin.Identity.Same(r.identity()) || !b.IsLeasedTo(l.node.UID, addr) {
+	if !ok || !pin.Identity.Same(r.Identity()) || !b.IsLeasedTo(l.node.UID, addr) {
 		return false, nil
 	}
 	if !pin.Releasing && !pin.NeedsRecordOfPod(r.podAsBearer()) {
@@ -286,75 +196,10 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 		if !b.IsLeasedTo(l.node.UID, addr) {
 			return lease.ErrNotLeased
 		}
-		return cmp.Or(b.Unmark(addr, r.identity()), record(b))
+		return cmp.Or(b.Unmark(addr, r.Identity()), record(b))
 	})
 	if errors.Is(err, lease.ErrNotPinned) || errors.Is(err, lease.ErrNotLeased) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// findPinnedAddrInEndpoint looks for an address in the pod's SpiderEndpoint, and then among those that the
-// interface uses while another node has their lease. The address counts only if its block also pins it for the pod.
-func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools []Pool, match lease.Match) (Entry, bool, error) {
-	ep, err := l.endpoints.fetch(ctx, r)
-	if err != nil {
-		return Entry{}, false, err
-	}
-	l.mu.Lock()
-	offered := l.matchingAddrs(r, slices.Concat(r.missingFromEndpoint, ep.Addresses, l.movedAddrsOf(r.Owner, &ep)), pools, match)
-	l.mu.Unlock()
-	for _, a := range offered {
-		if lost, err := l.isLostByMove(ctx, &ep, r, &a); err != nil {
-			return Entry{}, false, err
-		} else if lost {
-			continue
-		}
-		// This check comes before the block is read. The search for a pool's used addresses writes its pins
-		// before it finishes, so a later read shows them all.
-		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail)
-		ok, err := l.obtainPinnedAddr(ctx, r, &a)
-		if err == nil && !ok && unsurveyed {
-			err = fmt.Errorf("the pool of %s, which the endpoint names: %w", a.Addr, ErrUnsurveyed)
-		}
-		if err != nil {
-			return Entry{}, false, err
-		}
-		if ok {
-			r.foundUnlisted = r.foundUnlisted || !ep.Has(a.Addr)
-			return r.newJournalEntry(a.Addr, "", l.now(), a.Detail), true, nil
-		}
-	}
-	return Entry{}, false, nil
-}
-
-// movedAddrsOf returns the pinned addresses that a sandbox of the owner has, that another node leases, and that the
-// endpoint lacks. The caller holds l.mu.
-func (l *Lessee) movedAddrsOf(owner Owner, ep *lease.Endpoint) (moved []lease.EndpointAddress) {
-	for _, e := range l.journal.entries {
-		isInUse := e.Owner == owner && e.InUse()
-		if isInUse && e.Sticky && e.PoolKnown() && l.hasLeaseMoved(&e) && !ep.Has(e.Addr) {
-			moved = append(moved, lease.EndpointAddress{Interface: owner.Interface, Addr: e.Addr, Detail: e.Detail})
-		}
-	}
-	slices.SortFunc(moved, func(x, y lease.EndpointAddress) int { return x.Addr.Compare(y.Addr) })
-	return moved
-}
-
-// isLostByMove reports whether an address of the endpoint was last used on another node, and does not work on this one.
-// The endpoint's Node alone does not show that: after the ADD for a pod's first interface, the endpoint names this node
-// but still lists the old addresses of the other interfaces. It stays so if that pod never starts.
-func (l *Lessee) isLostByMove(ctx context.Context, ep *lease.Endpoint, r *Request, a *lease.EndpointAddress) (bool, error) {
-	l.mu.Lock()
-	isFromHere := ep.Node == l.node.Name && l.cache.isLeased(a.Addr)
-	l.mu.Unlock()
-	if r.Fits == nil || isFromHere || r.Fits(a.Addr, a.Detail) {
-		return false, nil
-	}
-	if ep.Node != l.node.Name || ep.PodUID == r.Owner.PodUID || r.mustKeep(a) != nil {
-		return true, nil
-	}
-	b, err := l.blocks.read(ctx, lease.BlockOf(a.Addr))
-	lessee, leased := b.LesseeOf(a.Addr)
-	return leased && lessee.Name != l.node.Name, err
 }

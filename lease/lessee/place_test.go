@@ -219,14 +219,14 @@ func TestLateRequestTakesNoAddressThatTheNextPodHasOnAnotherInterface(t *testing
 		first := a.add(w.member("web-0", a), p)
 		a.del(first)
 		next := w.member("web-0", a)
-		request := lessee.Request{
+		request := leasetest.Ask{
 			Owner: lessee.Owner{PodUID: next.uid, Interface: "moved"}, Container: "next", Namespace: namespace, Pod: "web-0", Sticky: true,
-			Families: [][]lessee.Pool{{p}}, Match: func(lease.Kept) lease.Match { return lease.SameNetwork },
+			Families: [][]lessee.Pool{{p}}, Judge: func(c *lease.Candidate) { c.Match = lease.SameNetwork },
 		}
 		if got, err := a.Acquire(w.Context(), request); err != nil || got[0].Addr != first.addrs[0] {
 			t.Fatalf("the next pod gets %v, %v", got, err)
 		}
-		request.Owner, request.Container, request.Match = lessee.Owner{PodUID: first.uid, Interface: ifname}, "", nil
+		request.Owner, request.Container, request.Judge = lessee.Owner{PodUID: first.uid, Interface: ifname}, "", nil
 		if err := a.Prepare(w.Context(), request); !errors.Is(err, lessee.ErrPodMoved) {
 			t.Errorf("the late request ends with %v", err)
 		}

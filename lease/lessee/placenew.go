@@ -16,12 +16,12 @@ import (
 // journal, the pins and the SpiderEndpoint. If another client has written the SpiderEndpoint meanwhile,
 // pickAndPinNewAddrs returns the conflict. No SpiderEndpoint lists the new addresses then, so their pins are
 // removed later. kept has the interface's addresses in its other IP families.
-func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families [][]Pool, kept []Entry) ([]Entry, error) {
+func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Round, families [][]Pool, kept []Entry) ([]Entry, error) {
 	if err := l.checkNoRequiredAddrIsReplaced(ctx, r, families); err != nil {
 		return nil, err
 	}
 	for _, pools := range families {
-		if err := pools[0].Unusable; err != nil {
+		if err := pools[0].unserved; err != nil {
 			return nil, err
 		}
 	}
@@ -51,7 +51,7 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 	}
 	for _, e := range picked {
 		if err := l.pinNewAddr(ctx, r, e.Addr); err != nil {
-			return picked, fmt.Errorf("pin %s for %s: %w", e.Addr, r.identity(), err)
+			return picked, fmt.Errorf("pin %s for %s: %w", e.Addr, r.Identity(), err)
 		}
 	}
 	replaced, err := l.writeEndpoint(ctx, r, picked, kept)
@@ -61,7 +61,7 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 	// While the SpiderEndpoint still showed the replaced addresses, the controller may have mistaken the new
 	// pins for outdated pins and removed them.
 	for _, e := range picked {
-		if ok, err := l.confirmPin(ctx, r, e.Addr); !ok {
+		if ok, err := l.confirmPin(ctx, &r.Request, e.Addr); !ok {
 			return picked, cmp.Or(err, fmt.Errorf("the new pin of %s is gone: %w", e.Addr, lease.ErrConflict))
 		}
 	}
@@ -71,14 +71,14 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 // pinNewAddr pins a newly picked address to the request's pod name or virtual machine. A static address may still
 // have the pin of an IPAMClaim, which is replaced. It may also have the temporary pin from the time when the pod
 // waited for it. pinNewAddr removes that pin first. The journal entry keeps other pods from the address in between.
-func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) error {
+func (l *Lessee) pinNewAddr(ctx context.Context, r *Round, addr netip.Addr) error {
 	if replaced, err := l.replaceIPAMClaimPin(ctx, r, addr); replaced || err != nil {
 		return err
 	}
 	if err := l.removeWaitingPodPin(ctx, r, addr); err != nil {
 		return err
 	}
-	err := l.blocks.update(ctx, lease.BlockOf(addr), func(b *lease.Block) error { return b.PinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) })
+	err := l.blocks.update(ctx, lease.BlockOf(addr), func(b *lease.Block) error { return b.PinForFirstPod(l.node.UID, addr, r.Identity(), r.podAsBearer()) })
 	if errors.Is(err, lease.ErrNotPinned) {
 		// A pod on another node waits for this address as its static address, and has pinned it first. No pod has received it.
 		l.mu.Lock()
@@ -89,11 +89,11 @@ func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) er
 	return err
 }
 
-// replaceIPAMClaimPin replaces the pin of the request's IPAMClaim ([Request.HeldFor]) by a pin of its pod name or
+// replaceIPAMClaimPin replaces the pin of the request's IPAMClaim ([Plan.HeldFor]) by a pin of its pod name or
 // virtual machine, and reports whether it did. One update does both, so that no pod which waits for the same
 // address can pin it in between. The result is false if the address has no such pin, or if the update is refused.
 // The update is not batched, so a refusal fails no other change.
-func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip.Addr) (replaced bool, err error) {
+func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Round, addr netip.Addr) (replaced bool, err error) {
 	if r.HeldFor.Holder().Kind != lease.HolderIPAMClaim {
 		return false, nil
 	}
@@ -103,7 +103,7 @@ func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip
 			return false, err
 		}
 		next := b.Clone()
-		if next.Drop(addr, r.HeldFor) != nil || next.PinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) != nil {
+		if next.Drop(addr, r.HeldFor) != nil || next.PinForFirstPod(l.node.UID, addr, r.Identity(), r.podAsBearer()) != nil {
 			return false, nil
 		}
 		if err = l.blocks.put(ctx, &b, next); !errors.Is(err, lease.ErrConflict) {
@@ -119,7 +119,7 @@ func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip
 // pickAddrsToPin picks an address to pin for each IP family. The first choice is an address that an
 // earlier, failed attempt has journaled. The second is an unpinned address in the pod's SpiderEndpoint, and
 // the last is any free address.
-func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
+func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Round, families [][]Pool) (picked []Entry, err error) {
 	var fresh [][]Pool
 	l.mu.Lock()
 	for _, pools := range families {
@@ -155,12 +155,8 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Po
 // pickFreeAddrFromEndpoint picks an address from the pod's SpiderEndpoint, if the address is free and in one
 // of the pools. Such an address has no pin: the SpiderEndpoint comes from a backup, or the pin has been
 // removed. The SpiderEndpoint alone is no evidence that the pod owns the address.
-func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
-	ep, err := l.endpoints.fetch(ctx, r)
-	if err != nil {
-		return Entry{}, false, err
-	}
-	for _, a := range ep.Of(r.Owner.Interface) {
+func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Round, pools []Pool) (Entry, bool, error) {
+	for _, a := range r.Holdings.Endpoint.Of(r.Owner.Interface) {
 		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(a.Addr) })
 		if i < 0 || !isFamilyOfPools(pools, a.Addr) || !r.allowsAddr(a.Addr) || pools[i].Unsurveyed {
 			continue
@@ -184,118 +180,16 @@ func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools
 
 // findUnfinishedPinning returns the journal entry of an address that this pod or its predecessor began to
 // pin without finishing. No pod has ever received that address. The caller holds l.mu.
-func (l *Lessee) findUnfinishedPinning(r *Request, pools []Pool) (Entry, bool) {
+func (l *Lessee) findUnfinishedPinning(r *Round, pools []Pool) (Entry, bool) {
 	for _, e := range l.journal.entries {
-		isCandidate := e.State == Placing && e.Identity() == r.identity() && isFamilyOfPools(pools, e.Addr) &&
+		isCandidate := e.State == Placing && e.Identity() == r.Identity() && isFamilyOfPools(pools, e.Addr) &&
 			r.allowsAddr(e.Addr) && l.cache.isLeased(e.Addr) && !l.stock.isReserved(e.Addr)
 		if !isCandidate {
 			continue
 		}
-		if anyPoolContains(pools, e.Addr) || r.matchLevelOf(e.asMatchCandidate()) == lease.SamePlace {
+		if anyPoolContains(pools, e.Addr) || r.journaled(e.Addr).Match == lease.SamePlace {
 			return e, true
 		}
 	}
 	return Entry{}, false
-}
-
-// writeEndpoint writes the interface's new addresses to the endpoint, and reports whether they replace other
-// addresses. It adds the kept ones that the endpoint lacks, which it would otherwise give up. If the endpoint was
-// written for another pod, writeEndpoint first checks that the request's pod still exists: it may be gone, and a
-// later pod of the same name may have an address by now.
-func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked, kept []Entry) (replaced bool, err error) {
-	ep, err := l.endpoints.fetch(ctx, r)
-	if err != nil {
-		return false, err
-	}
-	if ep.Version != "" && ep.PodUID != r.Owner.PodUID {
-		if err := l.checkPodIsOnThisNode(ctx, r); err != nil {
-			return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
-		}
-	}
-	next := ep
-	unlisted := slices.DeleteFunc(slices.Clone(kept), func(e Entry) bool { return ep.Has(e.Addr) || !e.PoolKnown() })
-	next.Addresses, replaced = l.replaceEndpointAddresses(r, &ep, slices.Concat(unlisted, picked))
-	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
-	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
-	return replaced, l.endpoints.write(ctx, r, next)
-}
-
-// replaceEndpointAddresses returns a SpiderEndpoint's address list with the picked addresses on the request's
-// interface. It also reports whether they displace other addresses. A SpiderEndpoint records only one network
-// per interface. So a displaced address that another interface of the pod has or may get stays under a
-// placeholder interface name ([lease.Park]).
-func (l *Lessee) replaceEndpointAddresses(r *Request, old *lease.Endpoint, picked []Entry) (next []lease.EndpointAddress, replaced bool) {
-	var fresh, displaced []lease.EndpointAddress
-	for _, e := range picked {
-		fresh = append(fresh, lease.EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
-	}
-	for _, a := range old.Addresses {
-		switch {
-		case slices.ContainsFunc(fresh, func(f lease.EndpointAddress) bool { return f.Addr == a.Addr }):
-		case a.Interface != r.Owner.Interface:
-			next = append(next, a)
-		case slices.ContainsFunc(fresh, a.SamePlace) || r.matchLevelOf(keptInEndpoint(&a)) == lease.NoMatch:
-			displaced = append(displaced, a)
-		default:
-			if r.Renew != nil {
-				a.Detail = r.Renew(a.Addr, a.Detail)
-			}
-			next = append(next, a)
-		}
-	}
-	place := slices.IndexFunc(old.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == r.Owner.Interface })
-	if place < 0 || place > len(next) {
-		place = len(next)
-	}
-	next = slices.Insert(next, place, fresh...) // The interface stays in its column of kubectl get.
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, a := range displaced {
-		if r.matchLevelOf(keptInEndpoint(&a)) == lease.NoMatch || l.isOnOtherInterface(r, a.Addr) {
-			next = lease.Park(next, a)
-		}
-	}
-	return l.withAddrsOfOtherInterfaces(r, next, old.Version == ""), len(displaced) > 0
-}
-
-// withAddrsOfOtherInterfaces puts the pinned addresses that the pod has got for other interfaces into a list, as the
-// journal has them. An endpoint that names the pod would give them up if it lacked them, and would mislead the next pod
-// with an earlier interface or network. If the endpoint was missing, it also gets the addresses that this node retains
-// for these interfaces. The caller holds l.mu.
-func (l *Lessee) withAddrsOfOtherInterfaces(r *Request, list []lease.EndpointAddress, wasMissing bool) []lease.EndpointAddress {
-	for _, e := range l.entriesOfOtherInterfaces(r, wasMissing) {
-		a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
-		// An interface has one network, and only the addresses of one ADD are known to share it.
-		isPlaceTaken := slices.ContainsFunc(list, func(b lease.EndpointAddress) bool {
-			return b.Addr != a.Addr && (a.SamePlace(b) || a.Interface == b.Interface && l.journal.entries[b.Addr].Owner != e.Owner)
-		})
-		switch at := slices.IndexFunc(list, func(b lease.EndpointAddress) bool { return b.Addr == a.Addr }); {
-		case at < 0 && isPlaceTaken:
-			list = lease.Park(list, a)
-		case at < 0:
-			list = append(list, a)
-		case e.Answered() && !isPlaceTaken: // Only an answer is newer than the endpoint's record.
-			list[at] = a
-		}
-	}
-	return list
-}
-
-// entriesOfOtherInterfaces returns the identity's entries that its pod has on other interfaces than the request's, sorted
-// by address. withRetained adds those that this node retains for these interfaces. The caller holds l.mu.
-func (l *Lessee) entriesOfOtherInterfaces(r *Request, withRetained bool) []Entry {
-	var others []Entry
-	for addr, e := range l.journal.entries {
-		if !e.Sticky || !e.PoolKnown() || !e.Identity().Same(r.identity()) {
-			continue
-		}
-		pin, _ := l.cache.pinAt(addr)
-		awaitsAdd := e.State == Retained || e.Prepared()
-		isRetained := awaitsAdd && e.Owner.Interface != r.Owner.Interface && pin.Identity.Same(r.identity()) && l.cache.isLeased(addr)
-		if l.isOnOtherInterface(r, addr) || withRetained && isRetained {
-			others = append(others, e)
-		}
-	}
-	slices.SortFunc(others, compareByAddr)
-	return others
 }

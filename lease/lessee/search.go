@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"time"
-
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // After the loss of a journal, pods and endpoints show most addresses in use. A caller that can look into the node's
@@ -49,10 +47,10 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 	return nil
 }
 
-// setAsideIfUnfit drops the pool of an address that has an unknown sandbox and does not match the request. No DEL ends such
+// setAsideIfUnfit drops the pool of an address that has an unknown sandbox and is unfit for its interface. No DEL ends such
 // an entry, so it would answer every later ADD. It still keeps its address from other pods. The caller holds l.mu.
-func (l *Lessee) setAsideIfUnfit(r *Request, e Entry) Entry {
-	if e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && r.matchLevelOf(e.asMatchCandidate()) == lease.NoMatch {
+func (l *Lessee) setAsideIfUnfit(e Entry, unfit []netip.Addr) Entry {
+	if e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && slices.Contains(unfit, e.Addr) {
 		e.Detail = nil
 		l.journal.set(e)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
+// A pod may ask for a static address ([Plan.Chosen]). If the address is free, the pod's node leases it and
 // assigns it like any other. But another node may already have its lease, and only that node's journal knows
 // whether a pod uses it. So the address is pinned to the waiting pod ([lease.KindPod]), and no node assigns it to
 // another pod from then on. The other node ends its lease once the address is free there (yieldAddrsPinnedToPods).
@@ -56,9 +56,9 @@ func (e *TakenError) InConflict() bool {
 	return e.Holder.Holder().Kind == lease.HolderExternalHost || e.Entry.InConflict()
 }
 
-// staticAddrFor returns the static address that the request asks for in the IP family of pools.
-func (r *Request) staticAddrFor(pools []Pool) (netip.Addr, bool) {
-	for _, addr := range r.Chosen {
+// staticAddrFor returns the chosen address of the IP family of pools.
+func (p *Plan) staticAddrFor(pools []Pool) (netip.Addr, bool) {
+	for _, addr := range p.Chosen {
 		if isFamilyOfPools(pools, addr) {
 			return addr, true
 		}
@@ -66,42 +66,38 @@ func (r *Request) staticAddrFor(pools []Pool) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// allowsAddr reports whether addr is compatible with the request's static addresses: the request names no
-// other address of the same IP family.
-func (r *Request) allowsAddr(addr netip.Addr) bool {
-	return !slices.ContainsFunc(r.Chosen, func(c netip.Addr) bool { return c.Is4() == addr.Is4() && c != addr })
+// allowsAddr reports whether addr is compatible with the chosen addresses: none of them is another
+// address of the same IP family.
+func (p *Plan) allowsAddr(addr netip.Addr) bool {
+	return !slices.ContainsFunc(p.Chosen, func(c netip.Addr) bool { return c.Is4() == addr.Is4() && c != addr })
 }
 
-// lacksStaticAddr reports whether the request insists on its static addresses ([Request.OnlyChosen]) and one
+// lacksStaticAddr reports whether the plan insists on its static addresses ([Plan.OnlyChosen]) and one
 // of them is missing from found.
-func (r *Request) lacksStaticAddr(found []Entry) bool {
-	return r.OnlyChosen && slices.ContainsFunc(r.Chosen, func(c netip.Addr) bool {
+func (p *Plan) lacksStaticAddr(found []Entry) bool {
+	return p.OnlyChosen && slices.ContainsFunc(p.Chosen, func(c netip.Addr) bool {
 		return !slices.ContainsFunc(found, func(e Entry) bool { return e.Addr == c })
 	})
 }
 
-// recoverPinMissingFromEndpoint reports whether err says that a static address is taken by the requesting
-// pod's own pin. That happens if the SpiderEndpoint was deleted and no node has recreated it.
-// recoverPinMissingFromEndpoint then adds the address to r.missingFromEndpoint, so that the next attempt
-// takes it over.
-func (r *Request) recoverPinMissingFromEndpoint(err error, families [][]Pool) bool {
+// ownPinMissingFromEndpoint returns a further candidate if err says that a static address is taken by the pod's own pin.
+// That happens if the SpiderEndpoint was deleted and no node has recreated it.
+func (r *Round) ownPinMissingFromEndpoint(err error) (lease.Candidate, bool) {
 	taken, ok := errors.AsType[*TakenError](err)
-	if !ok || !taken.Holder.Same(r.identity()) {
-		return false
+	if !ok || !taken.Holder.Same(r.Identity()) || r.listed(taken.Addr).Addr.IsValid() || taken.Entry.isOnOtherInterfaceOf(r.Owner) {
+		return lease.Candidate{}, false
 	}
-	for _, p := range slices.Concat(families...) {
+	for _, p := range r.Pools() {
 		if p.Ranges.Contains(taken.Addr) {
-			pinned := lease.EndpointAddress{Interface: r.Owner.Interface, Addr: taken.Addr, Detail: p.Detail(taken.Addr)}
-			r.missingFromEndpoint = append(r.missingFromEndpoint, pinned)
-			return true
+			return lease.Candidate{Addr: taken.Addr, Source: lease.FromEndpoint, Detail: p.Detail(taken.Addr), Match: lease.SamePlace}, true
 		}
 	}
-	return false
+	return lease.Candidate{}, false
 }
 
 // waitingPodIdentity returns the owner to which a static address is pinned while the pod waits for it:
-// [Request.HeldFor] if that is set, or else the pod itself.
-func (r *Request) waitingPodIdentity() lease.Identity {
+// [Plan.HeldFor] if that is set, or else the pod itself.
+func (r *Round) waitingPodIdentity() lease.Identity {
 	return cmp.Or(r.HeldFor, singlePodIdentity(r.Namespace, cmp.Or(r.Bearer, r.Pod), r.Owner.Interface))
 }
 
@@ -111,7 +107,7 @@ func singlePodIdentity(namespace, pod, ifname string) lease.Identity {
 
 // pickStaticAddr reserves a static address and returns a journal entry for it. It fails with a [*TakenError] if
 // the address is not free.
-func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, addr netip.Addr) (Entry, error) {
+func (l *Lessee) pickStaticAddr(ctx context.Context, r *Round, pools []Pool, addr netip.Addr) (Entry, error) {
 	i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(addr) })
 	if i < 0 {
 		return Entry{}, fmt.Errorf("no pool of the request has %s", addr)
@@ -132,7 +128,7 @@ func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, a
 // waiting pod instead, and fails with a [*TakenError]. That pin stays until the pod has an address of each IP
 // family ([Lessee.removeWaitingPodPin]). An address that an identity uses by the journal counts as pinned, even if the
 // block has lost that pin: no repair could tell the pin of a waiting pod from that of a pod which uses the address.
-func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Addr) error {
+func (l *Lessee) claimStaticAddr(ctx context.Context, r *Round, addr netip.Addr) error {
 	done, err := l.blocks.lockTakeOvers(ctx, lease.BlockOf(addr))
 	if err != nil {
 		return err
@@ -165,7 +161,7 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Add
 
 // removeWaitingPodPin removes the pin that kept a static address for the request's pod while the pod waited, if
 // there is such a pin. The caller has reserved the address.
-func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Request, addr netip.Addr) error {
+func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Round, addr netip.Addr) error {
 	l.mu.Lock()
 	pin, _ := l.cache.pinAt(addr)
 	l.mu.Unlock()

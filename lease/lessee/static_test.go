@@ -13,7 +13,7 @@ import (
 )
 
 // choosing returns a request for static addresses.
-func (p pod) choosing(container string, from lessee.Pool, static ...string) lessee.Request {
+func (p pod) choosing(container string, from lessee.Pool, static ...string) leasetest.Ask {
 	r := p.request(container, from)
 	r.OnlyChosen = true
 	for _, text := range static {

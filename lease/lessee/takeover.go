@@ -23,7 +23,7 @@ import (
 // take-overs run one after the other, because concurrent ones would conflict, and each
 // is computed from the result of the one before.
 func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *lease.EndpointAddress) (bool, error) {
-	id, addr := r.identity(), a.Addr
+	id, addr := r.Identity(), a.Addr
 	done, err := l.blocks.lockTakeOvers(ctx, lease.BlockOf(addr))
 	if err != nil {
 		return false, err
@@ -89,7 +89,7 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b lease.Block, a *lea
 		return fmt.Errorf("take %s over: %w", addr, err)
 	}
 	next := b.Clone()
-	if err := next.TakeOver(l.node, addr, r.identity()); err != nil {
+	if err := next.TakeOver(l.node, addr, r.Identity()); err != nil {
 		return err
 	}
 	pin, _ := b.PinAt(addr)
@@ -118,7 +118,7 @@ func (l *Lessee) journalAddrBeforeTakeOver(r *Request, a *lease.EndpointAddress)
 	e := l.journal.entries[a.Addr]
 	lives := e.Owner == r.Owner && e.State == Assigned // An earlier sandbox of the pod has the address.
 	if !l.stock.isReserved(a.Addr) && !lives {
-		e = l.retainedEntry(a.Addr, r.identity())
+		e = l.retainedEntry(a.Addr, r.Identity())
 		e.Detail = a.Detail
 		l.journal.set(e)
 	}

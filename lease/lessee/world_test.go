@@ -158,8 +158,8 @@ func (p pod) identity() lease.Identity {
 }
 
 // request asks for an address of one pool for each family.
-func (p pod) request(container string, pools ...lessee.Pool) lessee.Request {
-	r := lessee.Request{
+func (p pod) request(container string, pools ...lessee.Pool) leasetest.Ask {
+	r := leasetest.Ask{
 		Owner: p.owner(), Container: container, Namespace: namespace, Pod: p.name,
 		Network: "net", Sticky: p.sticky,
 	}
@@ -177,6 +177,22 @@ type sandbox struct {
 	pod
 	id    string
 	addrs []netip.Addr
+}
+
+// Acquire plays the rounds of an ADD.
+func (n *node) Acquire(ctx context.Context, a leasetest.Ask) ([]lessee.Entry, error) {
+	return a.Of(ctx, n.Lessee)
+}
+
+// Prepare plays early rounds, for a request without a container.
+func (n *node) Prepare(ctx context.Context, a leasetest.Ask) error {
+	_, err := a.Of(ctx, n.Lessee)
+	return err
+}
+
+// Recall asks the journal alone, for a sandbox whose network is unchanged.
+func (n *node) Recall(ctx context.Context, a leasetest.Ask) ([]lessee.Entry, error) {
+	return n.Lessee.Recall(ctx, a.Request, nil)
 }
 
 // tryAdd is an ADD for a new sandbox of the pod.

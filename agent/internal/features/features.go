@@ -11,8 +11,7 @@ import (
 	renumber "github.com/holdfast-ipam/holdfast/internal/feature/renumber/onnode"
 )
 
-// All returns the features. The agent calls them in this order: renumbering follows backups, which may find that a
-// restored pod keeps its addresses.
+// All returns the features.
 func All(dranetSocket string) agentapi.Features {
 	return agentapi.Features{PoolSources: feature.PoolSources(), New: func(parts *agentapi.Parts) []agentapi.Feature {
 		return []agentapi.Feature{

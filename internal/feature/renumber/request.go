@@ -91,19 +91,19 @@ func RequestsIn(pool *v2beta1.SpiderIPPool) (requests []Request) {
 }
 
 // Replace is the [selection.Replacer] of the requests in the pools.
-func Replace(in *selection.Input, kept []netip.Addr) (replaced []netip.Addr) {
+func Replace(in *selection.Input, kept []netip.Addr) (n selection.Renumbering) {
 	pod := in.Decoded
 	if pod.IsMigrationTarget { // A migrating guest cannot change its address.
-		return nil
+		return n
 	}
 	for _, pool := range in.Pools.List() {
 		for _, r := range RequestsIn(pool) {
 			isForPod := r.Namespace == pod.Object.Namespace && r.Name == pod.Identity.Name && r.Kind == pod.Identity.Kind
-			if isForPod && slices.Contains(kept, r.Address) && !slices.Contains(replaced, r.Address) {
-				replaced = append(replaced, r.Address)
-				in.OverridePool(r.Address, r.Pool)
+			if isForPod && slices.Contains(kept, r.Address) && !slices.Contains(n.Refused, r.Address) {
+				n.Refused = append(n.Refused, r.Address)
+				n.OverridePool(r.Address, r.Pool)
 			}
 		}
 	}
-	return replaced
+	return n
 }

@@ -1,30 +1,60 @@
 package selection
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
+// Renumbering holds the addresses of a pod that `kubectl holdfast renumber` has asked to replace.
+type Renumbering struct {
+	// Refused lists the addresses that the interface does not get.
+	Refused []netip.Addr
+	// LastResort lists the addresses that the interface gets only if no other one is kept for it. A replacement
+	// may exist already, while a node's journal still retains the old address.
+	LastResort []netip.Addr
+	// Replacing is set while the interface asks for new addresses in place of its own.
+	Replacing bool
+
+	poolIPv4, poolIPv6 string
+}
+
 // OverridePool makes [Select] use one pool for the IP version of an address, instead of the pools that are
 // named for the interface. The pool's own rules still apply. An empty name changes nothing.
-func (in *Input) OverridePool(replaced netip.Addr, pool string) {
+func (n *Renumbering) OverridePool(replaced netip.Addr, pool string) {
 	switch {
 	case pool == "":
 	case replaced.Is4():
-		in.overrideIPv4 = pool
+		n.poolIPv4 = pool
 	default:
-		in.overrideIPv6 = pool
+		n.poolIPv6 = pool
 	}
+}
+
+// And returns the sum of two renumberings.
+func (n Renumbering) And(other Renumbering) Renumbering {
+	return Renumbering{
+		Refused: slices.Concat(n.Refused, other.Refused), LastResort: slices.Concat(n.LastResort, other.LastResort),
+		Replacing: n.Replacing || other.Replacing, poolIPv4: cmp.Or(n.poolIPv4, other.poolIPv4), poolIPv6: cmp.Or(n.poolIPv6, other.poolIPv6),
+	}
+}
+
+func (in *Input) replacementReason(addr netip.Addr) string {
+	if slices.Contains(in.Renumbering.Refused, addr) {
+		return "has a request to renumber " + addr.String()
+	}
+	return ""
 }
 
 func (in *Input) applyPoolOverrides(named poolNameList) poolNameList {
 	const overrideSource = "kubectl holdfast renumber --pool"
-	if in.overrideIPv4 != "" {
-		named.ipv4, named.source = []string{in.overrideIPv4}, overrideSource
+	if pool := in.Renumbering.poolIPv4; pool != "" {
+		named.ipv4, named.source = []string{pool}, overrideSource
 	}
-	if in.overrideIPv6 != "" {
-		named.ipv6, named.source = []string{in.overrideIPv6}, overrideSource
+	if pool := in.Renumbering.poolIPv6; pool != "" {
+		named.ipv6, named.source = []string{pool}, overrideSource
 	}
 	return named
 }

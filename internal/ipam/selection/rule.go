@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/containernetworking/cni/pkg/types"
 	"go4.org/netipx"
@@ -100,24 +99,6 @@ func (n NetworkConfig) String() string {
 		return n.Name
 	}
 	return n.Name + " on " + n.Link
-}
-
-// Renumbering holds the addresses of a pod that `kubectl holdfast renumber` has asked to replace.
-type Renumbering struct {
-	// Refused lists the addresses that the interface does not get.
-	Refused []netip.Addr
-	// LastResort lists the addresses that the interface gets only if no other one is kept for it. A replacement
-	// may exist already, while a node's journal still retains the old address.
-	LastResort []netip.Addr
-	// Replacing is set while the interface asks for new addresses in place of its own.
-	Replacing bool
-}
-
-func (in *Input) replacementReason(addr netip.Addr) string {
-	if slices.Contains(in.Renumbering.Refused, addr) {
-		return "has a request to renumber " + addr.String()
-	}
-	return ""
 }
 
 func unavailableReason(pool *v2beta1.SpiderIPPool) string {

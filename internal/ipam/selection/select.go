@@ -96,9 +96,6 @@ type Input struct {
 	// SwitchesPools is set if a pod loses a kept address when it no longer names that address's pool.
 	SwitchesPools bool
 	Renumbering   Renumbering
-
-	// overrideIPv4 and overrideIPv6 are the pools of [Input.OverridePool].
-	overrideIPv4, overrideIPv6 string
 }
 
 // SelectedPools is the result of [Select]. It lists the pools of each IP version in the order in which to try

@@ -21,9 +21,8 @@ type Named struct {
 // ErrPoolAwaited is wrapped by the error of a [Source] whose pool does not exist yet. The pod waits for it.
 var ErrPoolAwaited = errors.New("the pool does not exist yet")
 
-// Replacer returns those of an interface's kept addresses that its next pod gives up. It may name the pools of their
-// replacements, by [Input.OverridePool].
-type Replacer func(in *Input, kept []netip.Addr) (replaced []netip.Addr)
+// Replacer says which of an interface's kept addresses its next pod gives up, and from which pools it replaces them.
+type Replacer func(in *Input, kept []netip.Addr) Renumbering
 
 // poolsFromFeatures returns the pools of the first source that has any.
 func (in *Input) poolsFromFeatures() (pools poolNameList, err error) {

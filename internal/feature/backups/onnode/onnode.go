@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -55,20 +54,17 @@ func (f *Feature) Watch() error {
 	return f.Pods.Informer.OnChange(func(_, _ *corev1.Pod) {}, func(pod *corev1.Pod) { f.waitingSince.Delete(string(pod.UID)) })
 }
 
-// Candidates implements [agentapi.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
-	if isStartingFromBackup(x.Pod.Object) {
-		x.Bare.PlaceAhead = false
-	} else if !x.Bare.Sticky {
-		return nil, nil
+// Join implements [agentapi.Feature].
+func (f *Feature) Join(_ context.Context, x agentapi.Addition) (agentapi.Joined, error) {
+	if !x.Request.Sticky && !isStartingFromBackup(x.Pod.Object) {
+		return agentapi.Joined{}, nil
 	}
-	return &restoration{Addition: x, feature: f, notRestored: map[netip.Addr]string{}}, nil
+	return agentapi.Joined{Part: &restoration{feature: f, notRestored: map[netip.Addr]string{}}}, nil
 }
 
 // restoration is the feature's part in one ADD.
 type restoration struct {
-	agentapi.NoCandidates
-	*agentapi.Addition
+	agentapi.NoPart
 	feature *Feature
 	// earlier has the addresses that the interface had, at most one of each IP version.
 	earlier []lease.EndpointAddress
@@ -77,10 +73,12 @@ type restoration struct {
 	notRestored map[netip.Addr]string
 	// lacksBackup is set if the pod is restored, and its endpoint has not come in time.
 	lacksBackup bool
+	// keepsAddresses is set if an earlier address is pinned to the pod's identity.
+	keepsAddresses bool
 }
 
 // Drop gives up an earlier address that is taken, or that its pool has not got.
-func (x *restoration) Drop(failure error) bool {
+func (x *restoration) Drop(d agentapi.Decision, failure error) bool {
 	var addr netip.Addr
 	taken, isTaken := errors.AsType[*lessee.TakenError](failure)
 	if isTaken {
@@ -88,11 +86,11 @@ func (x *restoration) Drop(failure error) bool {
 	} else if missing, ok := errors.AsType[*notInPoolYetError](failure); ok {
 		addr = missing.addr
 	}
-	if _, isStatic := x.StaticInPlaceOf(addr); isStatic || !slices.Contains(x.Request.Chosen, addr) {
+	if _, isStatic := d.StaticInPlaceOf(addr); isStatic || !slices.Contains(d.Plan.Chosen, addr) {
 		return false
 	}
-	if isTaken && x.Request.Sticky && agentapi.IsOnlyLeased(taken) {
-		since, _ := x.feature.waitingSince.LoadOrStore(x.Request.Owner.PodUID, time.Now())
+	if isTaken && d.Request.Sticky && agentapi.IsOnlyLeased(taken) {
+		since, _ := x.feature.waitingSince.LoadOrStore(d.Request.Owner.PodUID, time.Now())
 		if time.Since(since.(time.Time)) < MaxYieldWait {
 			return false
 		}
@@ -118,53 +116,51 @@ func isStartingFromBackup(pod *corev1.Pod) bool {
 	return identity.IsRestored(pod) && !cluster.HadSandbox(pod)
 }
 
-// Gather finds the addresses that the interface had, and who has them now. For a pod that is neither exported nor
-// restored, it makes no request that the lessee would not make anyway.
-func (x *restoration) Gather(ctx context.Context) (err error) {
-	f := x.feature
-	if x.IsAhead() {
-		return f.findRequestedAddresses(ctx, x)
+// Wish finds the addresses that the interface had, and who has them now. It makes no request for a pod that is neither
+// exported nor restored.
+func (x *restoration) Wish(ctx context.Context, of agentapi.Addition, e lease.Endpoint) (w agentapi.Wish, err error) {
+	f, requested := x.feature, x.feature.requestedAddresses(&of.Request, &e)
+	for _, a := range requested.Addresses {
+		w.Requested = append(w.Requested, a.Addr)
 	}
-	if x.earlier = nil; isStartingFromBackup(x.Pod.Object) {
-		if x.earlier, err = f.findAddressesBeforeBackup(ctx, x); err != nil {
-			return err
+	if w.AwaitsAdd = isStartingFromBackup(of.Pod.Object); of.Request.IsEarly() {
+		return w, nil
+	}
+	if x.earlier = nil; w.AwaitsAdd {
+		if x.earlier, err = x.findAddressesBeforeBackup(ctx, &of, &e); err != nil {
+			return w, err
 		}
 	}
-	if err := f.findRequestedAddresses(ctx, x); err != nil {
-		return err
-	}
 	if len(x.earlier) == 0 {
-		x.earlier = (&lease.Endpoint{Addresses: x.Requested}).Of(x.CNI.Interface)
+		x.earlier = requested.Of(of.CNI.Interface)
 	}
 	for _, was := range x.earlier {
 		if _, known := x.notRestored[was.Addr]; known {
 			continue
 		}
-		if x.notRestored[was.Addr], err = f.explainIfTaken(ctx, &x.Bare, was.Addr); err != nil {
-			return err
+		found, err := f.findHolder(ctx, &of.Request, was.Addr)
+		if err != nil {
+			return w, err
 		}
+		x.notRestored[was.Addr], x.keepsAddresses = found.obstacle, x.keepsAddresses || found.isKeptForPod
 	}
-	return nil
+	w.Sticky = x.keepsAddresses
+	return w, nil
 }
 
-// findRequestedAddresses finds the addresses that the pod's endpoint requests, or requested until the ADD of the
+// requestedAddresses returns an endpoint with the addresses that e requests, or requested until the ADD of the
 // pod's first interface. The request has no effect on any later pod.
-func (f *Feature) findRequestedAddresses(ctx context.Context, x *restoration) error {
-	if !x.Bare.Sticky {
-		return nil
+func (f *Feature) requestedAddresses(r *lessee.Request, e *lease.Endpoint) *lease.Endpoint {
+	if awaited := f.AwaitedEndpoint(e.Namespace, e.Pod); r.Sticky && (e.Version == awaited.Version || e.PodUID == r.Owner.PodUID) {
+		return awaited
 	}
-	e, err := f.Lessee.ReadEndpoint(ctx, x.Bare)
-	x.Requested = nil
-	if awaited := f.AwaitedEndpoint(e.Namespace, e.Pod); e.Version == awaited.Version || e.PodUID == x.Bare.Owner.PodUID {
-		x.Requested = awaited.Addresses
-	}
-	return err
+	return &lease.Endpoint{}
 }
 
 // findAddressesBeforeBackup returns the addresses that an interface of a restored pod had. Multus' network status
-// names them. Without that annotation, only the endpoint does.
-func (f *Feature) findAddressesBeforeBackup(ctx context.Context, x *restoration) (earlier []lease.EndpointAddress, err error) {
-	r, pod := &x.Bare, x.Pod.Object
+// names them. Without that annotation, only the endpoint does, which may have come since the lessee has read it as known.
+func (x *restoration) findAddressesBeforeBackup(ctx context.Context, of *agentapi.Addition, known *lease.Endpoint) (earlier []lease.EndpointAddress, err error) {
+	f, r, pod := x.feature, &of.Request, of.Pod.Object
 	if pod.Labels["kubevirt.io"] == "virt-launcher" && r.Kind == "" {
 		return nil, nil // The addresses belong to the virtual machine, which gets a new pod.
 	}
@@ -177,12 +173,15 @@ func (f *Feature) findAddressesBeforeBackup(ctx context.Context, x *restoration)
 	if len(reported) > 0 {
 		return earlier, nil
 	}
-	if now, ok := f.Pods.CachedWithUID(x.CNI.Pod); ok {
+	if now, ok := f.Pods.CachedWithUID(of.CNI.Pod); ok {
 		pod = now
 	}
 	mayCome := mayEndpointBeRestored(pod, f.Now())
-	_, err = f.ReadEndpoint(ctx, r.Namespace, r.Pod)
-	f.Lessee.Forget(r.Owner.PodUID) // The lessee may have looked for the endpoint too early.
+	now, err := f.ReadEndpoint(ctx, r.Namespace, r.Pod)
+	if err == nil && r.Sticky && now.Version != known.Version {
+		f.Lessee.Forget(r.Owner.PodUID)
+		return nil, fmt.Errorf("the endpoint of the restored pod has changed: %w", lease.ErrConflict)
+	}
 	expectsEndpoint := r.Sticky || pod.Annotations[identity.KeepAnnotation] == "true"
 	if x.lacksBackup = expectsEndpoint && errors.Is(err, lease.ErrNotFound); x.lacksBackup && mayCome {
 		return nil, errEndpointNotRestoredYet
@@ -199,37 +198,36 @@ func mayEndpointBeRestored(pod *corev1.Pod, now time.Time) bool {
 	return age < maxRestoredEndpointWait
 }
 
-// Choose adds the earlier addresses to the request that the interface may have, and that are not known
-// to be taken.
-func (x *restoration) Choose(context.Context) error {
-	if x.PoolsErr != nil {
-		return nil
+// Offer returns the earlier addresses that the interface may have, and that are not known to be taken.
+func (x *restoration) Offer(_ context.Context, d agentapi.Decision) (offer agentapi.Offer, err error) {
+	if d.PoolsErr != nil {
+		return offer, nil
 	}
-	r := &x.Request
 	for _, was := range x.earlier {
 		addr := was.Addr
-		if x.notRestored[addr] != "" {
-			continue
-		}
-		if _, hasStatic := x.StaticInPlaceOf(addr); hasStatic {
+		_, hasStatic := d.StaticInPlaceOf(addr)
+		switch {
+		case x.notRestored[addr] != "":
+		case hasStatic:
 			x.notRestored[addr] = "the pod asks for a static address"
-			continue
-		}
-		if slices.ContainsFunc(slices.Concat(r.Families...), func(p lessee.Pool) bool { return p.Ranges.Contains(addr) }) {
-			r.Chosen = append(r.Chosen, addr)
-		} else if err := x.refuseEarlierAddress(addr); err != nil {
-			return err
+		case slices.ContainsFunc(d.Plan.Pools(), func(p lessee.Pool) bool { return p.Ranges.Contains(addr) }):
+			offer.Addresses = append(offer.Addresses, addr)
+		default:
+			if x.notRestored[addr], err = explainMissingAddress(&d, addr); err != nil {
+				offer.Addresses = append(offer.Addresses, addr) // The ADD may wait for it.
+				return offer, err
+			}
 		}
 	}
-	if r.Kind != "" && len(x.earlier) > 0 && len(x.Static) == 0 {
-		r.HeldFor = identityOfRequest(r).Waiting()
+	if d.Request.Kind != "" && len(x.earlier) > 0 && len(d.Static) == 0 {
+		offer.HeldFor = d.Request.Identity().Waiting()
 	}
-	return nil
+	return offer, nil
 }
 
-// refuseEarlierAddress notes why no selected pool offers an earlier address. It returns an error instead if the pod
+// explainMissingAddress says why no selected pool offers an earlier address. It returns an error instead if the pod
 // must not lose the address, or if its automatic pool may still get it.
-func (x *restoration) refuseEarlierAddress(addr netip.Addr) error {
+func explainMissingAddress(x *agentapi.Decision, addr netip.Addr) (reason string, err error) {
 	pools := x.Pools()
 	for _, refused := range x.Selected.Refused {
 		if pool, ok := x.In.Pools.Get(refused.Pool); ok {
@@ -240,79 +238,77 @@ func (x *restoration) refuseEarlierAddress(addr netip.Addr) error {
 		subnet, _ := pool.Spec.Prefix() // A selected pool has a subnet.
 		return application.IsAutomatic(pool) && subnet.Contains(addr) && selection.MayHave(&x.In, selection.New, pool, addr) == ""
 	}
-	reason := "no pool of the interface offers it"
 	if with := holder.PoolsContaining(pools, addr); len(with) > 0 {
 		if err := selection.CheckLoss(&x.In, selection.New, with[0], addr); err != nil && x.Request.Sticky {
-			return agentapi.InvalidConfigError(err)
+			return "", agentapi.InvalidConfigError(err)
 		}
 		if refusal := selection.MayHave(&x.In, selection.New, with[0], addr); refusal != "" {
-			reason = "pool " + with[0].Name + " " + refusal
+			return "pool " + with[0].Name + " " + refusal, nil
 		}
 	} else if slices.ContainsFunc(x.Pools(), mayGrow) {
-		x.Request.Chosen = append(x.Request.Chosen, addr)
-		return &notInPoolYetError{addr}
+		return "", &notInPoolYetError{addr}
 	}
-	x.notRestored[addr] = reason
-	return nil
+	return "no pool of the interface offers it", nil
 }
 
-func identityOfRequest(r *lessee.Request) lease.Identity {
-	return lease.Identity{Namespace: r.Namespace, Pod: r.Pod, Interface: r.Owner.Interface, Kind: r.Kind}
+// presentHolder is what the cluster says about an earlier address.
+type presentHolder struct {
+	// obstacle names another holder, so that the pod does not wait for it. It is empty if the address may be free.
+	obstacle string
+	// isKeptForPod is set if the address is pinned to the pod's identity. That can be news, because Velero restores an
+	// operator's pod without its owner.
+	isKeptForPod bool
 }
 
-// explainIfTaken names the other holder of an address, so that the pod does not wait for it. The result is empty if the
-// address may be free. If the address is kept for the name of an operator's pod, which Velero restores without its owner,
-// explainIfTaken makes the request sticky.
-func (f *Feature) explainIfTaken(ctx context.Context, r *lessee.Request, addr netip.Addr) (reason string, err error) {
+// findHolder finds out who has an earlier address now.
+func (f *Feature) findHolder(ctx context.Context, r *lessee.Request, addr netip.Addr) (none presentHolder, err error) {
 	b, err := f.Cluster.Block(ctx, lease.Name(lease.BlockOf(addr)))
 	if err != nil {
-		return "", cluster.IgnoreNotFound(err)
+		return none, cluster.IgnoreNotFound(err)
 	}
-	id := identityOfRequest(r)
 	pin, pinned := b.PinAt(addr)
-	isOwnPin := pinned && pin.Identity.Same(id)
-	if isOwnPin {
-		r.Sticky = r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lessee.Entry) bool { return !e.Sticky })
-	}
-	lessee, leased := b.LesseeOf(addr)
+	node, leased := b.LesseeOf(addr)
+	mayKeep := r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lessee.Entry) bool { return !e.Sticky })
 	switch {
-	case isOwnPin && r.Sticky:
-		return "", nil
-	case pinned && pin.Identity != id.Waiting():
-		return pin.Holder().String() + " has it", nil
+	case b.IsPinnedTo(addr, r.Identity()) && mayKeep:
+		return presentHolder{isKeptForPod: true}, nil
+	case pinned && pin.Identity != r.Identity().Waiting():
+		return presentHolder{obstacle: pin.Holder().String() + " has it"}, nil
 	case !leased:
-		return "", nil
+		return none, nil
 	}
-	list, err := cluster.ListEndpointsOnNode(ctx, f.Cluster.Kinds(), lessee.Name, metav1.ListOptions{ResourceVersion: "0"})
+	list, err := cluster.ListEndpointsOnNode(ctx, f.Cluster.Kinds(), node.Name, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
-		return "", fmt.Errorf("find out who has %s: %w", addr, err)
+		return none, fmt.Errorf("find out who has %s: %w", addr, err)
 	}
 	for i := range list.Items {
 		e := holder.NewEndpoint(&list.Items[i]).Record
 		isOwn := e.Namespace == r.Namespace && e.Pod == r.Pod
 		if e.Has(addr) && !e.Sticky && !isOwn {
-			return "pod " + e.Namespace + "/" + e.Pod + " has it", nil
+			return presentHolder{obstacle: "pod " + e.Namespace + "/" + e.Pod + " has it"}, nil
 		}
 	}
-	return "", nil
+	return none, nil
 }
 
-// Report records an event on the pod for each earlier address that the interface did not get.
-func (x *restoration) Report(got []lessee.Entry, err error) {
-	if err != nil {
-		return
+// Conclude returns a warning for each earlier address that the interface did not get.
+func (x *restoration) Conclude(o agentapi.Outcome) (events []agentapi.Event) {
+	if o.Err != nil {
+		return nil
 	}
-	warn := func(format string, args ...any) {
-		pod := x.Pod.Object
-		x.feature.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressNotRestored", format, args...)
-	}
+	warn := func(text string) { events = append(events, agentapi.Event{Reason: "AddressNotRestored", Text: text}) }
 	if x.lacksBackup {
 		warn("the pod's earlier addresses are unknown: it was restored without Multus' network status, and its SpiderEndpoint has not come")
 	}
 	for _, was := range x.earlier {
-		if !slices.ContainsFunc(got, func(e lessee.Entry) bool { return e.Addr == was.Addr }) {
-			warn("%s does not get its earlier address %s: %s", was.Interface, was.Addr,
-				cmp.Or(x.Kept[was.Addr], x.notRestored[was.Addr], "another address is kept for the pod's name"))
+		if e, _ := o.EntryInPlaceOf(was.Addr); e.Addr == was.Addr {
+			continue
 		}
+		reason := cmp.Or(x.notRestored[was.Addr], "another address is kept for the pod's name")
+		if i := slices.IndexFunc(o.Judged, func(c lease.Candidate) bool { return c.Addr == was.Addr && c.Loss != "" }); i >= 0 {
+			reason = o.Judged[i].Loss
+		}
+		warn(fmt.Sprintf("%s does not get its earlier address %s: %s", was.Interface, was.Addr, reason))
 	}
+	return events
 }

@@ -66,45 +66,44 @@ func (f *Feature) Loops() []agentapi.Loop {
 	}
 }
 
-// Candidates passes the addresses of the interface's IPAMClaim to the selection.
-func (f *Feature) Candidates(ctx context.Context, x *agentapi.Addition) (_ agentapi.Candidates, err error) {
-	if x.Pod.Machine == "" && len(x.Pod.IPAMClaims) == 0 {
-		return nil, nil
+// Join reads the interface's IPAMClaim.
+func (f *Feature) Join(ctx context.Context, x agentapi.Addition) (joined agentapi.Joined, err error) {
+	if x.Pod.Machine != "" || len(x.Pod.IPAMClaims) > 0 {
+		joined.Part = guest{feature: f}
+		joined.IPAMClaim, err = f.ofInterface(ctx, x.Pod, x.CNI)
 	}
-	x.Given.IPAMClaim, err = f.ofInterface(ctx, x.Pod, x.CNI)
-	return &guest{Addition: x, feature: f}, err
+	return joined, err
 }
 
 // guest is the feature's part in one ADD.
 type guest struct {
-	agentapi.NoCandidates
-	*agentapi.Addition
+	agentapi.NoPart
 	feature *Feature
 }
 
-func (x *guest) Choose(ctx context.Context) error {
-	if err := x.feature.refuseGuestWithUnknownAddress(ctx, x.CNI, x.Pod, &x.Selected); err != nil {
-		return cmp.Or(x.PoolsErr, err)
+// Offer has no address of its own, but refuses a guest that would not get the one that it uses.
+func (x guest) Offer(ctx context.Context, d agentapi.Decision) (none agentapi.Offer, err error) {
+	if err := x.feature.refuseGuestWithUnknownAddress(ctx, d.CNI, d.Pod, &d.Selected); err != nil {
+		return none, cmp.Or(d.PoolsErr, err)
 	}
+	return none, nil
+}
+
+// Conclude has the outcome written to the status of the IPAMClaim.
+func (x guest) Conclude(o agentapi.Outcome) []agentapi.Event {
+	var delay time.Duration
+	if slices.ContainsFunc(o.Entries, func(e lessee.Entry) bool { return e.Origin == lessee.OriginPicked }) {
+		delay = probeTime
+	}
+	x.feature.recordAddResultAfter(delay, o.Pod, o.CNI.Interface, o.Err)
 	return nil
 }
 
-func (x *guest) Report(entries []lessee.Entry, err error) {
-	var delay time.Duration
-	if slices.ContainsFunc(entries, func(e lessee.Entry) bool { return e.Origin == lessee.OriginPicked }) {
-		delay = probeTime
-	}
-	x.feature.recordAddResultAfter(delay, x.Pod, x.CNI.Interface, err)
-}
-
-// Amend says whether the interface belongs to a guest. One that a migrating guest already uses gets no address probes:
+// Handle says whether the interface belongs to a guest. One that a migrating guest already uses gets no address probes:
 // they would find the guest itself, or draw its traffic to this node.
-func (f *Feature) Amend(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lessee.Entry, result *cni.AddResult) (err error) {
-	if f.mayGuestUseAddressesElsewhere(pod, entries) {
-		result.SkipProbes()
-	}
-	result.Machine, err = f.isInterfacePassedToMachine(ctx, pod, q)
-	return err
+func (f *Feature) Handle(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lessee.Entry) (agentapi.Handling, error) {
+	isPassed, err := f.isInterfacePassedToMachine(ctx, pod, q)
+	return agentapi.Handling{ForGuest: isPassed, InUseElsewhere: f.mayGuestUseAddressesElsewhere(pod, entries)}, err
 }
 
 // fetchMachineNetworks returns the networks of the pod's VirtualMachineInstance. It returns none if the instance

@@ -48,28 +48,27 @@ func (f *Feature) Watch() error {
 		}, nil))
 }
 
-// Candidates implements [agentapi.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
-	return &eviction{Addition: x, feature: f}, nil
+// Join implements [agentapi.Feature].
+func (f *Feature) Join(context.Context, agentapi.Addition) (agentapi.Joined, error) {
+	return agentapi.Joined{Part: &eviction{feature: f}}, nil
 }
 
 // eviction is the feature's part in one ADD.
 type eviction struct {
-	agentapi.NoCandidates
-	*agentapi.Addition
+	agentapi.NoPart
 	feature     *Feature
 	hasSearched bool
 }
 
 // MakeRoom frees an address that is retained for an absent pod, unless this pod can start with its old one.
-func (x *eviction) MakeRoom(ctx context.Context, exhausted []string) {
-	if x.In.Renumbering.Replacing {
+func (x *eviction) MakeRoom(ctx context.Context, d agentapi.Decision, exhausted []string) {
+	if d.In.Renumbering.Replacing {
 		return
 	}
-	x.feature.evictLongestRetainedAddress(&x.Request, exhausted)
+	x.feature.evictLongestRetainedAddress(&d, exhausted)
 	if !x.hasSearched {
 		x.hasSearched = true
-		x.feature.inheritAddressOfEarlierNode(ctx, &x.Request, exhausted)
+		x.feature.inheritAddressOfEarlierNode(ctx, &d, exhausted)
 	}
 }
 
@@ -89,7 +88,8 @@ func (f *Feature) startLeasingPerNodePools(node *corev1.Node, pools ...*v2beta1.
 // picks the address that has been kept longest for a pod that is not on this node. Without this, two pods
 // that swap nodes would each wait for the other's address. The absent pod also loses its addresses in this
 // node's other exhausted subnets, because the CNI ADD for the next interface follows at once.
-func (f *Feature) evictLongestRetainedAddress(r *lessee.Request, exhausted []string) {
+func (f *Feature) evictLongestRetainedAddress(of *agentapi.Decision, exhausted []string) {
+	r := &of.Request
 	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := f.Pools.Get(name); return ok && pool.Spec.PerNode != nil }) {
 		return
 	}
@@ -101,7 +101,7 @@ func (f *Feature) evictLongestRetainedAddress(r *lessee.Request, exhausted []str
 		pool, ok := f.Pools.Get(d.Pool)
 		freeSoon := e.State == lessee.Cooling || e.GivenUp()
 		inExhaustedPool := func(p lessee.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }
-		if freeSoon && slices.ContainsFunc(slices.Concat(r.Families...), inExhaustedPool) {
+		if freeSoon && slices.ContainsFunc(of.Plan.Pools(), inExhaustedPool) {
 			return
 		}
 		if err != nil || !ok || pool.Spec.PerNode == nil || e.State != lessee.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
@@ -130,19 +130,19 @@ func (f *Feature) evictLongestRetainedAddress(r *lessee.Request, exhausted []str
 // inheritAddressOfEarlierNode is called when this node's subnet of a per-node pool is exhausted. It leases an
 // address of that subnet that an earlier Node had kept for an absent pod. The address is in no journal, so no
 // agent could otherwise free it. After a failure, the requesting pod's next CNI ADD tries again.
-func (f *Feature) inheritAddressOfEarlierNode(ctx context.Context, r *lessee.Request, exhausted []string) {
-	for _, p := range slices.Concat(r.Families...) {
+func (f *Feature) inheritAddressOfEarlierNode(ctx context.Context, d *agentapi.Decision, exhausted []string) {
+	for _, p := range d.Plan.Pools() {
 		if pool, ok := f.Pools.Get(p.Name); !ok || pool.Spec.PerNode == nil || !slices.Contains(exhausted, p.Name) {
 			continue
 		}
 		some, err := f.Lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) {
-			return f.isPinnedAddressUnneededHere(ctx, r, pin)
+			return f.isPinnedAddressUnneededHere(ctx, &d.Request, pin)
 		})
 		if err != nil && ctx.Err() == nil {
 			f.Log.Warn("take over a retained address in an exhausted part", "pool", p.Name, "err", err)
 		}
 		if some && err == nil {
-			f.evictLongestRetainedAddress(r, exhausted)
+			f.evictLongestRetainedAddress(d, exhausted)
 		}
 	}
 }

@@ -145,14 +145,15 @@ func (i *podInterface) dropReplacedAddresses() {
 	if len(i.kept) == 0 {
 		return
 	}
-	var kept, replaced []netip.Addr
+	var kept []netip.Addr
 	for _, k := range i.kept {
 		kept = append(kept, k.Addr)
 	}
 	input := i.input
 	for _, replace := range feature.Replacers() {
-		replaced = append(replaced, replace(&input, kept)...)
+		input.Renumbering = input.Renumbering.And(replace(&i.input, kept))
 	}
+	replaced := input.Renumbering.Refused
 	if len(replaced) == 0 {
 		return
 	}

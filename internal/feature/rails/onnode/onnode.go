@@ -29,10 +29,9 @@ func New(parts *agentapi.Parts, socket string) *Feature {
 	return &Feature{Parts: parts, socket: socket}
 }
 
-// Candidates passes the pools of a NIC's profile to [dranet.PoolsOfProfile].
-func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
-	x.Given.Profile = dranet.RequestedPoolNames(x.CNI)
-	return nil, nil
+// Join returns the pools of a NIC's profile, for [dranet.PoolsOfProfile].
+func (f *Feature) Join(_ context.Context, x agentapi.Addition) (agentapi.Joined, error) {
+	return agentapi.Joined{Profile: dranet.RequestedPoolNames(x.CNI)}, nil
 }
 
 // dranetTimeout is shorter than DRANET's own timeout of ten seconds, so that the pod's event shows why a

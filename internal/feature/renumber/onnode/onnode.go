@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -19,7 +18,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
-	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
@@ -46,32 +44,37 @@ func New(parts *agentapi.Parts) *Feature {
 	return &Feature{Parts: parts}
 }
 
-// Candidates implements [agentapi.Feature].
-func (f *Feature) Candidates(_ context.Context, x *agentapi.Addition) (agentapi.Candidates, error) {
-	if x.IsAhead() {
-		return nil, nil
+// Join implements [agentapi.Feature].
+func (f *Feature) Join(_ context.Context, x agentapi.Addition) (agentapi.Joined, error) {
+	if x.Request.IsEarly() {
+		return agentapi.Joined{}, nil
 	}
-	return &replacement{Addition: x, feature: f}, nil
+	return agentapi.Joined{Part: &replacement{feature: f}}, nil
 }
 
 // replacement is the feature's part in one ADD.
 type replacement struct {
-	agentapi.NoCandidates
-	*agentapi.Addition
+	agentapi.NoPart
 	feature *Feature
-	// pending lists the requests for the pod, and due those that apply to this interface.
-	pending, due []renumber.Request
-	// listed has the addresses of the pod's endpoint.
-	listed []lease.EndpointAddress
+	// due lists the requests that applied to the interface in the latest round.
+	due []renumber.Request
 	// failure is set once the replacement has failed.
 	failure string
 }
 
-// Gather finds the requests for the pod's name or virtual machine, except for addresses that an ADD has returned to this
-// interface of this very pod. It makes no request that the lessee would not make anyway.
-func (x *replacement) Gather(ctx context.Context) error {
-	f, r := x.feature, &x.Bare
-	x.pending = nil
+// Wish says which addresses the interface replaces, and from which pools.
+func (r *replacement) Wish(_ context.Context, x agentapi.Addition, e lease.Endpoint) (w agentapi.Wish, _ error) {
+	r.due = nil
+	if pending := r.feature.pendingRequests(&x.Request); len(pending) > 0 {
+		i := renumbered{Addition: x, listed: e.Addresses, failure: r.failure}
+		w.Renumbering, r.due = i.decide(pending)
+	}
+	return w, nil
+}
+
+// pendingRequests returns the requests for the pod's identity, except for addresses that an ADD has returned to this
+// interface of this very pod.
+func (f *Feature) pendingRequests(r *lessee.Request) (pending []renumber.Request) {
 	if !r.Sticky {
 		return nil
 	}
@@ -80,56 +83,61 @@ func (x *replacement) Gather(ctx context.Context) error {
 			isForPod := request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind
 			wasUsed := func(e *lessee.Entry) bool { return e.Owner == r.Owner && e.Addr == request.Address && !e.Prepared() }
 			if isForPod && len(f.Lessee.Where(wasUsed)) == 0 {
-				x.pending = append(x.pending, request)
+				pending = append(pending, request)
 			}
 		}
 	}
-	if len(x.pending) == 0 {
-		return nil
-	}
-	slices.SortFunc(x.pending, func(a, b renumber.Request) int { return a.Address.Compare(b.Address) })
-	e, err := f.Lessee.ReadEndpoint(ctx, x.Bare)
-	x.listed = e.Addresses
-	return err
+	slices.SortFunc(pending, func(a, b renumber.Request) int { return a.Address.Compare(b.Address) })
+	return pending
 }
 
 // Drop lets the pod fall back to its old address if no new one is available.
-func (x *replacement) Drop(failure error) bool {
-	if !x.In.Renumbering.Replacing || !meansNoAddressAvailable(failure) {
+func (r *replacement) Drop(d agentapi.Decision, failure error) bool {
+	if !d.In.Renumbering.Replacing || !meansNoAddressAvailable(failure) {
 		return false
 	}
-	x.failure = cmp.Or(agentapi.CNIError(failure).Details, failure.Error())
+	r.failure = cmp.Or(agentapi.CNIError(failure).Details, failure.Error())
 	return true
 }
 
-// Report records an event on the pod with the outcome of each request.
-func (x *replacement) Report(entries []lessee.Entry, err error) {
-	for _, request := range x.due {
-		if _, offered := x.Kept[request.Address]; !offered || err != nil {
+// Conclude returns an event with the outcome of each request whose address was kept for the pod.
+func (r *replacement) Conclude(o agentapi.Outcome) (events []agentapi.Event) {
+	i := renumbered{Addition: o.Addition, failure: r.failure}
+	for _, request := range r.due {
+		if o.Err != nil || !slices.ContainsFunc(o.Judged, func(c lease.Candidate) bool { return c.Addr == request.Address }) {
 			continue
 		}
-		pod := x.Pod.Object
-		about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)
-		e := entries[max(0, slices.IndexFunc(entries, func(e lessee.Entry) bool { return e.Addr.Is4() == request.Address.Is4() }))]
+		e, ok := o.EntryInPlaceOf(request.Address)
+		if !ok {
+			e = o.Entries[0]
+		}
 		if e.Addr == request.Address {
-			x.feature.Events.Eventf(about, corev1.EventTypeWarning, "NotRenumbered",
+			events = append(events, agentapi.Event{Reason: "NotRenumbered", Text: fmt.Sprintf(
 				"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
-				e.Owner.Interface, e.Addr, x.obstacleTo(&request), selection.RenumberCommand(pod.Namespace, e.Addr))
+				e.Owner.Interface, e.Addr, i.obstacleTo(&request), selection.RenumberCommand(e.Namespace, e.Addr))})
 		} else {
-			x.feature.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
-				e.Owner.Interface, e.Addr, agentapi.PoolOfEntry(&e), request.Address)
+			events = append(events, agentapi.Event{Reason: "Renumbered", IsNormal: true, Text: fmt.Sprintf(
+				"%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked", e.Owner.Interface, e.Addr, agentapi.PoolOfEntry(&e), request.Address)})
 		}
 	}
+	return events
 }
 
-// Narrow decides which addresses the interface replaces, and from which pools. An address that is to be
+// renumbered is an interface, with all that the decision about its requests depends on.
+type renumbered struct {
+	agentapi.Addition
+	// listed has the addresses of the pod's endpoint.
+	listed []lease.EndpointAddress
+	// failure says why an earlier round has found no replacement.
+	failure string
+}
+
+// decide returns what the pending requests mean for the interface, and those that apply to it. An address that is to be
 // replaced never goes to another interface in place of a new one. While the pod has the interface of that address, no
 // other interface's address takes its place.
-func (x *replacement) Narrow() {
-	x.due = nil
-	n := &x.In.Renumbering
+func (x *renumbered) decide(pending []renumber.Request) (n selection.Renumbering, due []renumber.Request) {
 	var others []netip.Addr
-	for _, request := range x.pending {
+	for _, request := range pending {
 		addr := request.Address
 		n.LastResort = append(n.LastResort, addr)
 		_, hasItsInterface := x.In.Networks()[request.Interface]
@@ -140,9 +148,9 @@ func (x *replacement) Narrow() {
 		switch {
 		case !isNewStart(x.Pod, &request):
 		case x.isRequestForInterface(&request):
-			if x.due = append(x.due, request); x.obstacleTo(&request) == "" {
+			if due = append(due, request); x.obstacleTo(&request) == "" {
 				n.Refused, n.Replacing = append(n.Refused, addr), true
-				x.In.OverridePool(addr, request.Pool)
+				n.OverridePool(addr, request.Pool)
 			}
 		case hasStatic:
 		case hasItsInterface && request.Interface != x.CNI.Interface:
@@ -154,11 +162,12 @@ func (x *replacement) Narrow() {
 	if n.Replacing {
 		n.Refused = append(n.Refused, others...)
 	}
+	return n, due
 }
 
 // addressesListedBeside returns the endpoint's other addresses of the same IP version, as long as it lists the address of
 // a request on this interface. A replacement would have displaced that address, so they belong to other interfaces.
-func (x *replacement) addressesListedBeside(request *renumber.Request) (others []netip.Addr) {
+func (x *renumbered) addressesListedBeside(request *renumber.Request) (others []netip.Addr) {
 	isInPlace := func(a lease.EndpointAddress) bool {
 		return a.Addr == request.Address && x.Pod.InterfaceNameAfterMigration(a.Interface) == x.CNI.Interface
 	}
@@ -174,7 +183,7 @@ func (x *replacement) addressesListedBeside(request *renumber.Request) (others [
 }
 
 // obstacleTo says why an address cannot be replaced, or returns an empty string.
-func (x *replacement) obstacleTo(request *renumber.Request) string {
+func (x *renumbered) obstacleTo(request *renumber.Request) string {
 	if static, ok := x.StaticInPlaceOf(request.Address); ok {
 		return fmt.Sprintf("%s asks for %s", static.From, static.Addr)
 	}
@@ -189,14 +198,14 @@ func isNewStart(pod *selection.Pod, request *renumber.Request) bool {
 
 // isRequestForInterface reports whether the address of a request would go to the interface of a CNI ADD. An
 // address follows its network if the pod's interfaces have changed since the request.
-func (x *replacement) isRequestForInterface(request *renumber.Request) bool {
+func (x *renumbered) isRequestForInterface(request *renumber.Request) bool {
 	k := selection.KeptAddress{Addr: request.Address, Interface: request.Interface, Network: selection.NetworkConfig{Name: request.Network}}
 	for _, a := range x.listed {
 		if a.Addr == request.Address { // A network may keep its name on another link.
 			k.Network.Link = selection.DecodeKept(lease.Kept{Detail: a.Detail}, selection.Kept).Network.Link
 		}
 	}
-	v := selection.NewHeir(&x.Given, &selection.SelectedPools{}).Judge(k)
+	v := selection.NewHeir(&x.In, &selection.SelectedPools{}).Judge(k)
 	if request.Interface == x.CNI.Interface && !selection.KnownAndDifferent(request.Network, x.CNI.Network) {
 		return v.Loss == "" // Otherwise the interface has left the network for which the request names a pool.
 	}
