@@ -51,10 +51,10 @@ func (a *Agent) assign(ctx context.Context, x *addition) ([]lessee.Entry, error)
 		if err = w.awaitRemedy(ctx, x, err); err == nil {
 			continue
 		}
-		failure := a.explainPoolExhaustion(&x.decision, err)
-		drops := func(p agentapi.Part) bool { return p.Drop(x.decision, failure) }
+		failure := a.explainPoolExhaustion(x.decision, err)
+		drops := func(p agentapi.Part) bool { return p.Drop(*x.decision, failure) }
 		if w.end(); w.isOverdue(ctx) || !slices.ContainsFunc(x.parts, drops) {
-			return nil, a.explainAssignmentFailure(ctx, &x.decision, failure)
+			return nil, a.explainAssignmentFailure(ctx, x.decision, failure)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (w *addressWait) askForFreeAddress(ctx context.Context, x *addition, exhaus
 	}
 	if exhausted != nil {
 		for _, part := range x.parts {
-			part.MakeRoom(ctx, x.decision, pools)
+			part.MakeRoom(ctx, *x.decision, pools)
 		}
 	}
 }

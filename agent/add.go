@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
-	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -45,8 +44,8 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 	if err != nil {
 		return nil, err
 	}
-	// Only the pod shows whether a guest still runs on another node, or another host may have its address.
-	if len(entries) == 0 || pod == nil && entries[0].Identity().Holder().Kind == lease.HolderMachine {
+	// Only the pod shows whether a predecessor still uses the address on purpose, or another host may have it.
+	if len(entries) == 0 || pod == nil && entries[0].Traits().SharesAddresses {
 		if pod, err = a.getPodAllowedNewAddresses(ctx, q, pod); err != nil {
 			return nil, err
 		}
@@ -95,15 +94,13 @@ func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *se
 		return nil, err
 	}
 	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
-	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
-	result.KeepForwarding = a.keepsForwarding(q, pod, result.Machine)
+	result.KeepForwarding = a.keepsForwarding(q, pod)
 	if sc := a.effectiveCoordinator(); sc != nil {
 		result.MACPrefix = sc.Spec.PodMACPrefix
 	}
 	if pod == nil {
 		return result, nil
 	}
-	result.Machine = false // The pod shows which of a guest's interfaces it keeps for itself.
 	for _, f := range a.features {
 		handling, err := f.Handle(ctx, q, pod, entries)
 		if err != nil {
@@ -152,7 +149,7 @@ func (a *Agent) identityByKeptName(ctx context.Context, pod *selection.Pod) iden
 	}
 	ctx, cancel := context.WithTimeout(ctx, keptNameTimeout)
 	defer cancel()
-	if e, err := a.endpointView.Endpoint(ctx, pod.Object.Namespace, id.Name); err == nil && len(e.Addresses) > 0 && !identity.IsMachineEndpoint(&e) {
+	if e, err := a.endpointView.Endpoint(ctx, pod.Object.Namespace, id.Name); err == nil && len(e.Addresses) > 0 && identity.OfEndpoint(&e, "").Kind == id.Kind {
 		id.Sticky, id.EndsWith = e.Sticky, e.EndsWith
 	}
 	return id

@@ -22,11 +22,11 @@ import (
 //
 // A chosen address leaves no other candidate but a kept address, and a binding one not even that. After an error, the
 // decision has what was known until then.
-func (a *Agent) decide(ctx context.Context, x *addition, f facts) (d agentapi.Decision, err error) {
-	d = agentapi.Decision{Addition: x.Addition, Wish: f.wish, Plan: staticPlan(&x.Addition)}
+func (a *Agent) decide(ctx context.Context, x *addition, f facts) (d *agentapi.Decision, err error) {
+	d = &agentapi.Decision{Addition: x.Addition, Wish: f.wish, Plan: staticPlan(&x.Addition)}
 	d.In.Renumbering = f.wish.Renumbering
 	if d.Selected, d.PoolsErr = selectPools(&d.Addition); d.PoolsErr == nil {
-		d.Plan.Families, d.PoolsErr = a.poolsOfPlan(x, &d)
+		d.Plan.Families, d.PoolsErr = a.poolsOfPlan(x, d)
 	}
 	if d.PoolsErr == nil {
 		for _, u := range d.Selected.Unserved {
@@ -34,10 +34,10 @@ func (a *Agent) decide(ctx context.Context, x *addition, f facts) (d agentapi.De
 		}
 	}
 	d.Plan.PlaceAhead = x.mayPlaceAhead && !f.wish.AwaitsAdd
-	if d.Plan, err = withOffers(ctx, x.parts, d); err != nil {
+	if d.Plan, err = withOffers(ctx, x.parts, *d); err != nil {
 		return d, err
 	}
-	d.Plan.Kept = a.rankKeptAddresses(x, &d, &f.held)
+	d.Plan.Kept = a.rankKeptAddresses(x, d, &f.held)
 	mayTakeAssumed := func(c lease.Candidate) bool { return c.IsAssumed && c.Match != lease.NoMatch }
 	switch {
 	case f.searchErr != nil && slices.ContainsFunc(d.Plan.Kept, mayTakeAssumed):

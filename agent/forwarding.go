@@ -17,14 +17,14 @@ import (
 //   - The pod sets the sysctl, which CRI-O applies before the networks.
 //   - The plugin has run for another interface, and a plugin such as tuning may have followed it.
 //   - KubeVirt may plug the interface into a running machine that it masquerades.
-func (a *Agent) keepsForwarding(q *cni.AddRequest, pod *selection.Pod, isMachine bool) bool {
+func (a *Agent) keepsForwarding(q *cni.AddRequest, pod *selection.Pod) bool {
 	if pod != nil && bounded.ForwardingOf(pod.Object) != nil {
 		return true
 	}
 	if q.Interface == cluster.FirstInterface {
 		return false
 	}
-	return isMachine || slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), func(e lessee.Entry) bool {
+	return pod != nil && pod.Machine != "" || slices.ContainsFunc(a.lessee.OfPod(q.Pod.UID), func(e lessee.Entry) bool {
 		return e.Answered() && e.Container == q.ContainerID && e.Owner.Interface != q.Interface && !dra.IsInterface(e.Owner.Interface)
 	})
 }

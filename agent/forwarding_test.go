@@ -33,7 +33,7 @@ func TestForwardingIsTurnedOffOnceInEachSandboxUnlessThePodSetsIt(t *testing.T) 
 	} {
 		cached := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{Sysctls: []corev1.Sysctl{sysctl}}}}
 		agentapi.SlimPod(cached)
-		if got := a.keepsForwarding(&cni.AddRequest{Interface: "eth0"}, a.decodePod(cached), false); got != want {
+		if got := a.keepsForwarding(&cni.AddRequest{Interface: "eth0"}, a.decodePod(cached)); got != want {
 			t.Errorf("with %v, the pod keeps forwarding: %t", sysctl, got)
 		}
 	}

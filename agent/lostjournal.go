@@ -25,8 +25,8 @@ const lostJournalQuarantineDuration = 10 * time.Minute
 // The pods are listed with a quorum read, because an informer may start from a stale state of the API
 // server's cache. The address of a pod missing from that state would become free after the quarantine.
 func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lessee.Entry, error) {
-	runsMachine := func(pod *corev1.Pod) bool { return a.addressOwnerOfPod(pod).IsVirtualMachine() }
-	if len(blocks) == 0 && !slices.ContainsFunc(a.pods.Informer.All(), runsMachine) {
+	mayShare := func(pod *corev1.Pod) bool { return a.addressOwnerOfPod(pod).Traits().SharesAddresses }
+	if len(blocks) == 0 && !slices.ContainsFunc(a.pods.Informer.All(), mayShare) {
 		return nil, nil
 	}
 	pods, err := cluster.ListPodsOnNode(ctx, a.Kube, a.node.Name)
@@ -47,7 +47,7 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]les
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}
-		if id.IsVirtualMachine() {
+		if id.Traits().SharesAddresses {
 			if j.Blocks, err = a.appendMissingBlocks(ctx, j.Blocks, endpoint.Addresses); err != nil {
 				return nil, err
 			}

@@ -37,7 +37,7 @@ type assignmentOutcome struct {
 
 // reportOutcome records the events of a CNI ADD, and does not wait for them to be written.
 func (a *Agent) reportOutcome(x *addition, entries []lessee.Entry, err error) {
-	o := agentapi.Outcome{Decision: x.decision, Judged: x.judged, Entries: entries, Err: err}
+	o := agentapi.Outcome{Decision: *x.decision, Judged: x.judged, Entries: entries, Err: err}
 	var events []agentapi.Event
 	if err == nil {
 		events = slices.Concat(a.authorWarnings(&o), a.reservedAddressWarnings(&o))
@@ -145,7 +145,7 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 	var kept []netip.Addr
 	for i := range s.addresses {
 		e := &s.addresses[i]
-		if !e.Sticky || e.BelongsToVirtualMachine() {
+		if !e.Sticky || e.Traits().KeepsAddressesAnywhere {
 			continue
 		}
 		stored, err := cluster.DecodeAddressConfig(e.Detail)

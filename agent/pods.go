@@ -65,7 +65,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.withdrawer.trigger()
 			id := a.addressOwnerOfPod(pod)
 			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
-			if _, counted := a.config.Identities().OwnerKindListingPods(id.EndsWith); counted || id.IsVirtualMachine() {
+			if _, counted := a.config.Identities().OwnerKindListingPods(id.EndsWith); counted || id.Traits().HasOwnName {
 				// The controller does not watch virtual machines or custom owner kinds. A write of the
 				// SpiderEndpoint tells the controller that their pod is gone.
 				a.endpoints.Enqueue(pod.Namespace, id.Name)

@@ -27,7 +27,7 @@ type addition struct {
 	mayPlaceAhead bool
 
 	// decision is that of the latest round. judged becomes [agentapi.Outcome.Judged].
-	decision agentapi.Decision
+	decision *agentapi.Decision
 	judged   []lease.Candidate
 	// surveyed has the pools for whose survey the ADD has waited. The cache may not show that yet.
 	surveyed []*v2beta1.SpiderIPPool
@@ -63,7 +63,11 @@ func (a *Agent) newAddition(ctx context.Context, q *cni.AddRequest, r lessee.Req
 // playRounds plays a round, and a further one each time that the facts about an identity turn out to be outdated.
 func (a *Agent) playRounds(ctx context.Context, x *addition, w *addressWait) (entries []lessee.Entry, err error) {
 	for range lessee.MaxRounds {
-		if entries, err = a.playRound(ctx, x, w); !x.Request.Sticky || !errors.Is(err, lease.ErrConflict) {
+		if x.decision, entries, err = a.playRound(ctx, x, w); x.decision == nil {
+			x.decision = &agentapi.Decision{Addition: x.Addition}
+		}
+		x.noteRanking(x.decision.Plan.Kept)
+		if !x.Request.Sticky || !errors.Is(err, lease.ErrConflict) {
 			break
 		}
 		x.Request.AfterConflict = true
@@ -71,30 +75,27 @@ func (a *Agent) playRounds(ctx context.Context, x *addition, w *addressWait) (en
 	return entries, err
 }
 
-func (a *Agent) playRound(ctx context.Context, x *addition, w *addressWait) ([]lessee.Entry, error) {
-	x.decision = agentapi.Decision{Addition: x.Addition}
+// playRound plays one round. The decision is nil if the round has failed before it.
+func (a *Agent) playRound(ctx context.Context, x *addition, w *addressWait) (*agentapi.Decision, []lessee.Entry, error) {
 	round, err := a.lessee.Begin(ctx, x.Request)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer round.End()
 	f, err := a.gather(ctx, x, round.Holdings)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-
-	x.decision, err = a.decide(ctx, x, f)
-	x.noteRanking(x.decision.Plan.Kept)
+	d, err := a.decide(ctx, x, f)
 	if err != nil {
-		return nil, err
+		return d, nil, err
 	}
-
-	w.beginAttempt(&x.decision)
-	entries, err := round.Acquire(ctx, x.decision.Plan)
+	w.beginAttempt(d)
+	entries, err := round.Acquire(ctx, d.Plan)
 	if errors.Is(err, lessee.ErrNoPool) {
-		err = x.decision.PoolsErr
+		err = d.PoolsErr
 	}
-	return entries, err
+	return d, entries, err
 }
 
 // facts is what a round has gathered.

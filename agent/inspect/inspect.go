@@ -96,7 +96,7 @@ func getFromAgent(ctx context.Context, socket, path string) (text []byte, err er
 
 // formatPod returns the pod that has or had the address, "-" if it is not known.
 func formatPod(e *Entry) string {
-	lacksBearer := e.BelongsToVirtualMachine() && e.Bearer == ""
+	lacksBearer := e.Traits().HasOwnName && e.Bearer == ""
 	if e.Pod == "" || lacksBearer {
 		return "-"
 	}
@@ -128,7 +128,7 @@ func formatNoteColumn(e *Entry, now time.Time) string {
 		return "released while it was being assigned"
 	case e.SandboxUnknown():
 		return "in use since before the journal was lost"
-	case e.BelongsToVirtualMachine():
+	case e.Traits().HasOwnName:
 		return e.Kind + " " + e.Pod
 	}
 	return ""

@@ -47,6 +47,7 @@ func decodeEntry(k, v []byte) (lessee.Entry, error) {
 	if e.State == "" {
 		return lessee.Entry{}, fmt.Errorf("record of %s: it has no state", addr)
 	}
+	e.NamePhase()
 	return e, nil
 }
 

@@ -127,7 +127,14 @@ func opensWhole(t *testing.T, release, node string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(want, asJSON(t, entries)); diff != "" {
+	loaded := asJSON(t, entries).([]any)
+	for i, e := range entries {
+		if e.Phase.State() != e.State {
+			t.Errorf("%s is %s, and gets the phase %q", e.Addr, e.State, e.Phase)
+		}
+		delete(loaded[i].(map[string]any), "phase")
+	}
+	if diff := cmp.Diff(want, loaded); diff != "" {
 		t.Errorf("(-stored +loaded):\n%s", diff)
 	}
 	closed(t, j)
@@ -180,7 +187,7 @@ func releaseReadsWhatIsWrittenToday(t *testing.T) {
 	for i, e := range read {
 		got[e.Addr] = e.State
 		today := asJSON(t, written[i]).(map[string]any)
-		for _, ignoredByTheRelease := range []string{"began", "until", "origin"} {
+		for _, ignoredByTheRelease := range []string{"began", "until", "origin", "phase"} {
 			delete(today, ignoredByTheRelease)
 		}
 		if diff := cmp.Diff(today, asJSON(t, e)); diff != "" {

@@ -39,7 +39,11 @@ func (n *node) journalOf(ctx context.Context) ([]lessee.Entry, error) {
 		return nil, err
 	}
 	entries := []lessee.Entry{}
-	return entries, json.Unmarshal(text.Bytes(), &entries)
+	err := json.Unmarshal(text.Bytes(), &entries)
+	for i := range entries {
+		entries[i].NamePhase() // The agent may be of the last release.
+	}
+	return entries, err
 }
 
 func (w *world) auditJournal(ctx context.Context, n *node) {

@@ -120,12 +120,23 @@ func (o *openDisk) Write(puts []lessee.Entry, drops []netip.Addr) error {
 		if !e.Addr.IsValid() {
 			return errors.New("write the journal: an entry without address")
 		}
-		write.Puts = append(write.Puts, cloneEntry(e))
+		write.Puts = append(write.Puts, cloneEntry(withPhaseOfFields(e)))
 	}
 	if err := o.sync(write); err != nil {
 		return fmt.Errorf("write the journal: %w", err)
 	}
 	return nil
+}
+
+// withPhaseOfFields returns an entry with the phase that the last release reads from its other fields. It panics if the
+// entry names another one, because a rollback would then change what the entry means.
+func withPhaseOfFields(e lessee.Entry) lessee.Entry {
+	named := e.Phase
+	e.Phase = lessee.PhaseFree
+	if e.NamePhase(); named != lessee.PhaseFree && named != e.Phase {
+		panic(fmt.Sprintf("the entry has phase %s, and the last release reads it as %+v", named, e))
+	}
+	return e
 }
 
 // Probe is a method of [lessee.Disk]. The fault function sees it as a write without changes.

@@ -49,6 +49,7 @@ func DiskSuite(t *testing.T, open func(t *testing.T) DiskSubject) {
 func sampleEntry(addr string) lessee.Entry {
 	return lessee.Entry{
 		Addr:      netip.MustParseAddr(addr),
+		Phase:     lessee.PhaseAnswered,
 		State:     lessee.Assigned,
 		Since:     time.Date(2026, 11, 23, 4, 5, 6, 789_000_000, time.UTC),
 		Owner:     lessee.Owner{PodUID: "52e6f2a0-0000-4000-8000-00000000000a", Interface: "eth0"},
@@ -85,7 +86,7 @@ func diskEmpty(t *testing.T, d DiskSubject) {
 }
 
 func diskRoundTrip(t *testing.T, d DiskSubject) {
-	minimal := lessee.Entry{Addr: netip.MustParseAddr("2001:db8::1"), State: lessee.Yielding, Since: time.Unix(0, 1).UTC()}
+	minimal := lessee.Entry{Addr: netip.MustParseAddr("2001:db8::1"), Phase: lessee.PhaseYielding, State: lessee.Yielding, Since: time.Unix(0, 1).UTC()}
 	want := []lessee.Entry{sampleEntry("192.0.2.7"), minimal}
 	mustWrite(t, d, want)
 	wantEqual(t, want, mustLoad(t, d))
@@ -94,7 +95,7 @@ func diskRoundTrip(t *testing.T, d DiskSubject) {
 func diskKeepsLastPut(t *testing.T, d DiskSubject) {
 	e := sampleEntry("192.0.2.7")
 	mustWrite(t, d, []lessee.Entry{e})
-	e = lessee.Entry{Addr: e.Addr, State: lessee.Cooling, Since: e.Since.Add(time.Second)}
+	e = lessee.Entry{Addr: e.Addr, Phase: lessee.PhaseCooling, State: lessee.Cooling, Since: e.Since.Add(time.Second)}
 	mustWrite(t, d, []lessee.Entry{e})
 	wantEqual(t, []lessee.Entry{e}, mustLoad(t, d))
 }

@@ -13,7 +13,7 @@ import (
 // assigned, not pinned yet, and not a virtual machine's. An address whose pool is unknown is not adoptable,
 // and is released with its pod.
 func (e *Entry) Adoptable() bool {
-	return e.State == Assigned && !e.Sticky && !e.BelongsToVirtualMachine() && e.PoolKnown()
+	return e.State == Assigned && !e.Sticky && !e.Traits().HasOwnName && e.PoolKnown()
 }
 
 // Adopt pins a pod's addresses to the pod's name, so that the next pod with that name gets them. Call it when

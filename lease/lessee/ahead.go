@@ -79,7 +79,8 @@ func (l *Lessee) Evict(retained Entry) bool {
 // markForUnpinning detaches an address from a pod whose ADD never asked for it, so that [Lessee.Tidy] removes the
 // pin. It returns the new journal entry. The caller holds l.mu.
 func (l *Lessee) markForUnpinning(e Entry) Entry {
-	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
+	e.Enter(PhaseUnrequested)
+	e.Owner.PodUID, e.Since = "", l.now()
 	l.journal.set(e)
 	return e
 }
@@ -91,7 +92,8 @@ func (l *Lessee) takeBackPreparedAddr(e Entry) {
 		l.markForUnpinning(e)
 		return
 	}
-	e.State, e.Owner.PodUID = Retained, ""
+	e.Enter(PhaseRetainedUnconfirmed)
+	e.Owner.PodUID = ""
 	l.journal.set(e)
 }
 

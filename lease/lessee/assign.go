@@ -9,9 +9,9 @@ import (
 )
 
 // newJournalEntry returns the journal entry of an address that this round assigns.
-func (r *Round) newJournalEntry(addr netip.Addr, state State, since time.Time, detail json.RawMessage) Entry {
+func (r *Round) newJournalEntry(addr netip.Addr, phase Phase, since time.Time, detail json.RawMessage) Entry {
 	return Entry{
-		Addr: addr, State: state, Since: since,
+		Addr: addr, Phase: phase, State: phase.State(), Since: since,
 		Owner: r.Owner, Container: r.Container, Namespace: r.Namespace, Pod: r.Pod,
 		Kind: r.Kind, Bearer: r.Bearer, EndsWith: r.EndsWith, Network: r.Network, Sticky: r.Sticky, Detail: detail,
 		Pinning: r.pinning, Ahead: r.ahead, Netns: withNetns(nil, r.Container, r.Netns),
@@ -25,7 +25,7 @@ func (r *Round) newJournalEntry(addr netip.Addr, state State, since time.Time, d
 func (l *Lessee) assignAddrs(r *Round, entries []Entry) ([]Entry, error) {
 	l.mu.Lock()
 	for i, e := range entries {
-		a := r.newJournalEntry(e.Addr, Assigned, l.now(), e.Detail)
+		a := r.newJournalEntry(e.Addr, phaseWithSandbox(r.Container), l.now(), e.Detail)
 		old, ok := l.journal.entries[e.Addr]
 		a.Origin, a.Ended = r.originOf(&e), old.Ended
 		if r.IsEarly() {
@@ -71,7 +71,7 @@ func (l *Lessee) assignAddrs(r *Round, entries []Entry) ([]Entry, error) {
 }
 
 func sameEntry(x, y *Entry) bool {
-	return x.State == y.State && x.Owner == y.Owner && x.Container == y.Container &&
+	return x.Phase == y.Phase && x.Owner == y.Owner && x.Container == y.Container &&
 		slices.Equal(x.Others, y.Others) && maps.Equal(x.Netns, y.Netns) &&
 		x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
 }

@@ -14,7 +14,7 @@ import (
 // State is the state of an address that the node leases. An address without a journal entry is free, unless
 // it is pinned: it then counts as Retained.
 //
-// [Entry.Phase] divides the states further.
+// [Phase] divides the states further.
 type State string
 
 const (
@@ -41,8 +41,10 @@ type Owner struct {
 
 // Entry is the journal's record of one leased address.
 type Entry struct {
-	Addr  netip.Addr `json:"addr"`
-	State State      `json:"state"`
+	Addr netip.Addr `json:"addr"`
+	// Phase and State change only together, by [Entry.Enter].
+	Phase Phase `json:"phase,omitempty"`
+	State State `json:"state"`
 	// Since is when the state began, by the node's wall clock. For a Cooling address it is Until minus the
 	// normal cool-down, because earlier releases of Holdfast compute the end of the cool-down from Since.
 	Since time.Time `json:"since"`
@@ -116,9 +118,8 @@ func (e *Entry) Identity() lease.Identity {
 	return lease.Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: e.Owner.Interface, Kind: e.Kind}
 }
 
-// BelongsToVirtualMachine reports whether the entry belongs to a virtual machine, or to another object whose
-// name differs from the names of its pods.
-func (e *Entry) BelongsToVirtualMachine() bool { return e.Kind != "" }
+// Traits says what the entry's identity is like.
+func (e *Entry) Traits() lease.Traits { return lease.TraitsOf(e.Kind) }
 
 // PodName returns the name of the pod that has or had the address. If the address belongs to an object such
 // as a virtual machine, and the pod is not known, PodName returns the object's name.

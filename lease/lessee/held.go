@@ -29,7 +29,7 @@ func (l *Lessee) pickHeldAddr(ctx context.Context, r *Round, pools []Pool) (e En
 			continue
 		}
 		if ok, err = l.claimHeldAddr(ctx, r.waitingPodIdentity(), addr); ok || err != nil {
-			return r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr)), ok, err
+			return r.newJournalEntry(addr, PhaseFree, time.Time{}, p.Detail(addr)), ok, err
 		}
 	}
 	return Entry{}, false, nil

@@ -137,6 +137,7 @@ func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, usedB
 		case isUsed:
 			e.Owner.PodUID, e.UsedBy = "", mac // Without a pod UID, no later ADD finds the entry.
 			l.startCoolDown(&e, max(duration, l.coolDown))
+			e.Enter(PhaseInConflict)
 		default:
 			e.Container = ""
 			l.startCoolDown(&e, l.coolDown)
@@ -146,18 +147,20 @@ func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, usedB
 	return true, nil
 }
 
-// noSandbox fills [Entry].Container of a quarantined address that was pinned, because the phase needs that field.
+// noSandbox fills [Entry].Container of a quarantined address that was pinned, for [Entry.NamePhase].
 const noSandbox = "-"
 
 // entryAfterUnpinning returns the entry of an address whose pin is gone: it cools down, or begins the quarantine that
 // [Lessee.SetAside] has ordered.
 func (l *Lessee) entryAfterUnpinning(pinned *Entry) Entry {
-	e, rest := Entry{Addr: pinned.Addr, Netns: pinned.Netns}, l.coolDown
-	if pinned.UsedBy != "" {
-		e.Container, e.Owner.Interface, e.UsedBy = noSandbox, pinned.Owner.Interface, pinned.UsedBy
-		rest = max(rest, pinned.Until.Sub(l.now()))
+	e := Entry{Addr: pinned.Addr, Netns: pinned.Netns}
+	if pinned.UsedBy == "" {
+		l.startCoolDown(&e, l.coolDown)
+		return e
 	}
-	l.startCoolDown(&e, rest)
+	e.Container, e.Owner.Interface, e.UsedBy = noSandbox, pinned.Owner.Interface, pinned.UsedBy
+	l.startCoolDown(&e, max(l.coolDown, pinned.Until.Sub(l.now())))
+	e.Enter(PhaseInConflict)
 	return e
 }
 

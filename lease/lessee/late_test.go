@@ -111,7 +111,7 @@ func TestInterfaceOfALostJournalKeepsTheLatestKnownAddress(t *testing.T) {
 		a.disk.Replace()
 		for _, reported := range []string{"10.0.0.1", "10.0.0.2"} {
 			a.boot()
-			inUse := lessee.Entry{Addr: addr(reported), State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}
+			inUse := lessee.Entry{Addr: addr(reported), Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}
 			if err := a.Start(a.leases(), true, []lessee.Entry{inUse}, time.Minute); err != nil {
 				w.Fatal(err)
 			}
@@ -136,7 +136,7 @@ func TestRetainedAddressOfAnUnknownPoolComesBack(t *testing.T) {
 		w.deleteEndpoint(web.name)
 		a.disk.Replace()
 		a.boot()
-		inUse := lessee.Entry{Addr: had.addrs[0], State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Sticky: true, Namespace: namespace, Pod: web.name}
+		inUse := lessee.Entry{Addr: had.addrs[0], Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Sticky: true, Namespace: namespace, Pod: web.name}
 		if err := a.Start(a.leases(), true, []lessee.Entry{inUse}, time.Minute); err != nil {
 			w.Fatal(err)
 		}

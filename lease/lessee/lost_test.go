@@ -50,7 +50,7 @@ func TestDelAfterALostJournalGivesNothingBackBeforeThePodIsGone(t *testing.T) {
 		old, now := a.add(web, p), a.add(web, p)
 		a.disk.Replace()
 		a.boot()
-		inUse := []lessee.Entry{{Addr: now.addrs[0], State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}}
+		inUse := []lessee.Entry{{Addr: now.addrs[0], Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}}
 		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
 			w.Fatal(err)
 		}
@@ -77,7 +77,7 @@ func TestAddAfterALostJournalGetsAnotherAddressForOneOfNoPool(t *testing.T) {
 		had := a.add(web, p)
 		a.disk.Replace()
 		a.boot()
-		inUse := []lessee.Entry{{Addr: had.addrs[0], State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
+		inUse := []lessee.Entry{{Addr: had.addrs[0], Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
 		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
 			w.Fatal(err)
 		}
@@ -97,7 +97,7 @@ func TestAddAfterALostJournalGetsItsStaticAddressAlthoughItsPoolWasNotKnown(t *t
 		a.choose(web, "c1", p, "10.0.0.7")
 		a.disk.Replace()
 		a.boot()
-		inUse := []lessee.Entry{{Addr: addr("10.0.0.7"), State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
+		inUse := []lessee.Entry{{Addr: addr("10.0.0.7"), Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
 		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
 			w.Fatal(err)
 		}
@@ -119,7 +119,7 @@ func TestPreparationPutsNoCopiedAddressBeforeAKeptOne(t *testing.T) {
 		web := w.member("web-0", a)
 		a.disk.Replace()
 		a.boot()
-		inUse := []lessee.Entry{{Addr: copied, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
+		inUse := []lessee.Entry{{Addr: copied, Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Namespace: namespace, Pod: web.name}}
 		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
 			w.Fatal(err)
 		}
@@ -146,7 +146,7 @@ func TestAddAfterALostJournalGetsTheFamilyThatIsNotKnown(t *testing.T) {
 		had := a.add(web, v4, v6)
 		a.disk.Replace()
 		a.boot()
-		inUse := []lessee.Entry{{Addr: had.addrs[1], State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}}
+		inUse := []lessee.Entry{{Addr: had.addrs[1], Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Owner: web.owner(), Container: lessee.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}}
 		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
 			w.Fatal(err)
 		}

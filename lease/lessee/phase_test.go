@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
-func TestEveryPhaseIsReadFromItsStoredForm(t *testing.T) {
+func TestEntryOfAnEarlierReleaseGetsItsPhase(t *testing.T) {
 	const pod, began = `"owner":{"podUID":"u"}`, `"since":"2026-01-01T00:00:00Z","began":"2026-01-01T00:00:00Z"`
 	for stored, want := range map[string]lessee.Phase{
 		``:                          lessee.PhaseFree,
@@ -26,11 +26,13 @@ func TestEveryPhaseIsReadFromItsStoredForm(t *testing.T) {
 		`"state":"cooling","netns":{"c":"n"},` + began:                       lessee.PhaseAwaitingSandbox,
 		`"state":"cooling","netns":{"c":"n"},"since":"2026-01-01T00:00:09Z"`: lessee.PhaseCooling,
 		`"state":"cooling","container":"c"`:                                  lessee.PhaseInConflict,
+		`"state":"cooling","phase":"inConflict"`:                             lessee.PhaseInConflict, // A name goes before the fields.
 		`"state":"yielding"`:                                                 lessee.PhaseYielding,
 	} {
 		var e lessee.Entry
-		if err := json.Unmarshal([]byte("{"+stored+"}"), &e); err != nil || e.Phase() != want {
-			t.Errorf("{%s} has phase %d, %v, want %d", stored, e.Phase(), err, want)
+		err := json.Unmarshal([]byte("{"+stored+"}"), &e)
+		if e.NamePhase(); err != nil || e.Phase != want || want.State() != e.State {
+			t.Errorf("{%s} has phase %q, %v, want %q of state %q", stored, e.Phase, err, want, want.State())
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Round, pools []Pool) 
 
 // newCandidate returns the entry of an address of a pool that the request has reserved, and has yet to be assigned.
 func (r *Round) newCandidate(addr netip.Addr, p Pool, origin Origin) Entry {
-	e := r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr))
+	e := r.newJournalEntry(addr, PhaseFree, time.Time{}, p.Detail(addr))
 	e.Origin = origin
 	return e
 }

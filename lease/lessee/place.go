@@ -151,7 +151,7 @@ func (l *Lessee) takeListedAddr(ctx context.Context, r *Round, c *lease.Candidat
 		return Entry{}, false, err
 	}
 	r.foundUnlisted = r.foundUnlisted || !r.Holdings.Endpoint.Has(c.Addr)
-	return r.newJournalEntry(c.Addr, "", l.now(), c.Detail), true, nil
+	return r.newJournalEntry(c.Addr, PhaseFree, l.now(), c.Detail), true, nil
 }
 
 // checkNoRequiredAddrIsReplaced fails if the interface would lose a pinned address of these families that it must keep.

@@ -39,9 +39,13 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Round, families [][]
 			return picked, err
 		}
 	}
+	phase := PhasePlacing
+	if r.IsEarly() {
+		phase = PhaseGivenUp // No sandbox waits for the address.
+	}
 	l.mu.Lock()
 	for i, e := range picked {
-		picked[i] = r.newJournalEntry(e.Addr, Placing, l.now(), e.Detail)
+		picked[i] = r.newJournalEntry(e.Addr, phase, l.now(), e.Detail)
 		picked[i].Origin = e.Origin
 		l.journal.set(picked[i])
 	}
@@ -173,7 +177,7 @@ func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Round, pools [
 				continue // Another node or another identity has the address.
 			}
 		}
-		return r.newJournalEntry(a.Addr, "", time.Time{}, pools[i].Detail(a.Addr)), true, nil
+		return r.newJournalEntry(a.Addr, PhaseFree, time.Time{}, pools[i].Detail(a.Addr)), true, nil
 	}
 	return Entry{}, false, nil
 }

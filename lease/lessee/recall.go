@@ -43,7 +43,7 @@ func (l *Lessee) Recall(ctx context.Context, request Request, unfit []netip.Addr
 	}
 	r.Sticky, r.EndsWith = got[0].Sticky, got[0].EndsWith
 	r.OwnerKind, r.OwnerName = got[0].OwnerKind, got[0].OwnerName
-	if slices.ContainsFunc(got, func(e Entry) bool { return e.Phase() == PhaseAdoptionInterrupted }) {
+	if slices.ContainsFunc(got, func(e Entry) bool { return e.Phase == PhaseAdoptionInterrupted }) {
 		r.Sticky, r.pinning = false, true // The next Adopt finishes the work.
 	}
 	return l.assignAddrs(&r, got)
@@ -55,7 +55,7 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.journal.entries {
-		if e.Owner == r.Owner && e.BelongsToVirtualMachine() {
+		if e.Owner == r.Owner && e.Traits().HasOwnName {
 			r.Pod, r.Kind, r.Bearer = e.Pod, e.Kind, e.Bearer
 			return
 		}
@@ -73,7 +73,7 @@ func (l *Lessee) reserveAllJournaledAddrs(owner Owner, unfit []netip.Addr) (got 
 		}
 	}
 	for i, e := range got {
-		mayRecall := e.State == Retained && !slices.Contains(unfit, e.Addr) || e.Answered() || e.Phase() == PhaseAdoptionInterrupted
+		mayRecall := e.State == Retained && !slices.Contains(unfit, e.Addr) || e.Answered() || e.Phase == PhaseAdoptionInterrupted
 		isSecond := slices.ContainsFunc(got[:i], func(other Entry) bool { return other.Addr.Is6() == e.Addr.Is6() })
 		if !mayRecall || isSecond || l.hasLeaseMoved(&e) {
 			return nil

@@ -70,6 +70,7 @@ func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(
 		e.Earlier = slices.DeleteFunc(slices.Clone(e.Earlier), func(u Use) bool { return !slices.Contains(left, u.Container) })
 		if len(left) > 0 {
 			e.Container, e.Others, e.Netns, e.Ended = left[0], left[1:], e.netnsOf(left), l.now()
+			e.Enter(phaseWithSandbox(e.Container))
 			l.journal.set(e)
 			continue
 		}
@@ -89,11 +90,14 @@ func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(
 			l.markForUnpinning(e)
 			continue
 		case e.State == Placing:
-			// The address's pin may exist. Tidy finds that out.
+			e.Enter(PhaseGivenUp) // The address's pin may exist. Tidy finds that out.
 		case e.Pinning:
-			e.State, e.Sticky, e.Pinning = Placing, true, false // The pin may exist in this case too.
+			e.Sticky, e.Pinning = true, false // The pin may exist in this case too.
+			if e.Enter(PhaseAdoptionInterrupted); e.Together == 0 {
+				e.Enter(PhaseGivenUp) // No ADD is known to have returned the address, so none can repeat that answer.
+			}
 		case e.Sticky:
-			e.State = Retained
+			e.Enter(PhaseRetained)
 		default:
 			l.startCoolDown(&e, max(minCoolDown, l.coolDown))
 			e.Unsearched = l.searches && slices.Contains(sandboxes, UnknownSandbox)

@@ -49,7 +49,7 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 // is no reason to lease the address: a pod on another node may have got it through that pin.
 func lacksPinOfPlacement(b *lease.Block, e *Entry) bool {
 	_, pinned := b.PinAt(e.Addr)
-	return !pinned && e.State == Placing && e.Phase() != PhaseAdoptionInterrupted
+	return !pinned && e.State == Placing && e.Phase != PhaseAdoptionInterrupted
 }
 
 // replayJournalIntoBlock updates a block until it agrees with the journal, and returns the addresses that

@@ -50,7 +50,7 @@ func (l *Lessee) Search(ctx context.Context, find func(context.Context, []netip.
 // setAsideIfUnfit drops the pool of an address that has an unknown sandbox and is unfit for its interface. No DEL ends such
 // an entry, so it would answer every later ADD. It still keeps its address from other pods. The caller holds l.mu.
 func (l *Lessee) setAsideIfUnfit(e Entry, unfit []netip.Addr) Entry {
-	if e.Phase() == PhaseSandboxUnknown && e.PoolKnown() && slices.Contains(unfit, e.Addr) {
+	if e.Phase == PhaseSandboxUnknown && e.PoolKnown() && slices.Contains(unfit, e.Addr) {
 		e.Detail = nil
 		l.journal.set(e)
 	}
@@ -62,7 +62,8 @@ func (l *Lessee) setAsideIfUnfit(e Entry, unfit []netip.Addr) Entry {
 func (l *Lessee) Unassign(assumed Entry) error {
 	l.mu.Lock()
 	if e := l.journal.entries[assumed.Addr]; e.Sticky && e.SandboxUnknown() && sameEntry(&e, &assumed) && !l.stock.isReserved(e.Addr) {
-		e.State, e.Since, e.Owner.PodUID, e.Container, e.Others = Retained, l.now(), "", "", nil
+		e.Enter(PhaseRetainedUnconfirmed)
+		e.Since, e.Owner.PodUID, e.Container, e.Others = l.now(), "", "", nil
 		l.journal.set(e)
 	}
 	l.mu.Unlock()

@@ -178,7 +178,7 @@ func (l *Lessee) yieldAddrsPinnedToPods() {
 	defer l.mu.Unlock()
 	for p := range l.cache.leasedPins() {
 		if p.Holder().IsPodOrIPAMClaim() && l.stock.isUnused(p.Addr) {
-			l.journal.set(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
+			l.journal.set(Entry{Addr: p.Addr, Phase: PhaseYielding, State: Yielding, Since: l.now()})
 		}
 	}
 }

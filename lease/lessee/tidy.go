@@ -40,10 +40,14 @@ func (l *Lessee) isStarted() bool {
 	return l.started
 }
 
-// startCoolDown puts an entry into the Cooling state for the duration d, beginning now.
+// startCoolDown lets an address cool down for the duration d, beginning now. A normal cool-down may end earlier if
+// the address's last sandboxes are known.
 func (l *Lessee) startCoolDown(e *Entry, d time.Duration) {
 	now := l.now()
-	e.State, e.Began, e.Until, e.Since = Cooling, now, now.Add(d), now.Add(d-l.coolDown)
+	e.Began, e.Until, e.Since = now, now.Add(d), now.Add(d-l.coolDown)
+	if e.Enter(PhaseCooling); len(e.Netns) > 0 && d == l.coolDown {
+		e.Enter(PhaseAwaitingSandbox)
+	}
 }
 
 // FreeAt returns when the cool-down of a Cooling address ends. For any other state it returns the zero time.
@@ -139,7 +143,7 @@ func (l *Lessee) entryToReconcile(addr netip.Addr) (Entry, bool) {
 // retainedEntry returns the entry of an address of which only the pin is known.
 func (l *Lessee) retainedEntry(addr netip.Addr, id lease.Identity) Entry {
 	return Entry{
-		Addr: addr, State: Retained, Since: l.now(), Owner: Owner{Interface: id.Interface},
+		Addr: addr, Phase: PhaseRetainedUnconfirmed, State: Retained, Since: l.now(), Owner: Owner{Interface: id.Interface},
 		Namespace: id.Namespace, Pod: id.Pod, Kind: id.Kind, Sticky: true,
 	}
 }
@@ -163,7 +167,7 @@ func (l *Lessee) needsReconciling(e *Entry) bool {
 		if !e.GivenUp() {
 			return !l.cache.isLeased(e.Addr)
 		}
-		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > unfinishedPinGracePeriod
+		return e.Phase == PhaseUnrequested || l.now().Sub(e.Since) > unfinishedPinGracePeriod
 	}
 	pin, ok := l.cache.pinAt(e.Addr)
 	return !e.PoolKnown() || !l.cache.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
@@ -193,8 +197,8 @@ func (l *Lessee) isReplacedByOtherAddr(e *Entry) bool {
 //  1. The address is not leased to this node: drop the entry.
 //  2. A SpiderEndpoint lists the address, and it is pinned: retain it, unless it was pinned ahead
 //     of an ADD that has not come.
-//  3. It is pinned to a virtual machine: leave it to the controller, which looks up the IPAMClaims and
-//     the pods recorded in the pin.
+//  3. It is pinned to an object with a name of its own: leave it to the controller, which looks up the
+//     IPAMClaims and the pods recorded in the pin.
 //  4. Otherwise withdraw the pin, if there may be one, and let the address cool down.
 func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	e, ok := l.entryToReconcile(addr)
@@ -212,7 +216,7 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	}
 	// If the watch has shown a take-over, no read is needed: the cache is at least as new as this node's last write.
 	// That does not hold for an entry without a pod UID, because this node may be taking that lease over right now.
-	if b, fresh := l.blocks.cached(lease.BlockOf(addr)); fresh && e.Phase() == PhaseRetained && b.Leased().Has(lease.Offset(addr)) && l.needsTakeOver(&b, addr, id) {
+	if b, fresh := l.blocks.cached(lease.BlockOf(addr)); fresh && e.Phase == PhaseRetained && b.Leased().Has(lease.Offset(addr)) && l.needsTakeOver(&b, addr, id) {
 		l.changeEntryUnlessReassigned(&e, func() { l.journal.drop(addr) })
 		return nil
 	}
@@ -246,7 +250,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		if !e.isUnrequested() {
 			named, err = l.isNamedByEndpoint(ctx, &e)
 		}
-		if err == nil && !named && !e.isUnrequested() && id.Holder().IsObject() {
+		if err == nil && !named && !e.isUnrequested() && e.Traits().HasOwnName {
 			return nil
 		}
 		if err == nil && !named {
@@ -254,9 +258,9 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		}
 		if named {
 			if e.State == Placing {
+				e.Enter(PhaseRetainedUnconfirmed)
 				e.Owner.PodUID = "" // The address of the other family may not be known.
 			}
-			e.State = Retained
 			l.changeEntryUnlessReassigned(&e, func() { l.journal.set(e) })
 			return nil
 		}

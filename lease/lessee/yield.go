@@ -28,7 +28,7 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	}
 	for addr := range l.stock.free() {
 		if want[addr] {
-			l.journal.set(Entry{Addr: addr, State: Yielding, Since: l.now()})
+			l.journal.set(Entry{Addr: addr, Phase: PhaseYielding, State: Yielding, Since: l.now()})
 		}
 	}
 	l.mu.Unlock()

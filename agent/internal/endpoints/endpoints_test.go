@@ -101,7 +101,7 @@ func TestEndpointsOfAFewPodsAreWrittenPromptly(t *testing.T) {
 
 func TestPodWithTwoInterfacesCostsOneWrite(t *testing.T) {
 	for answered, want := range map[string]time.Duration{"eth0": podBurstEndGap, "net1": promptWriteDelay} {
-		w, _ := writerWithPod(t, lessee.Entry{State: lessee.Assigned, Container: "c", Owner: lessee.Owner{Interface: answered}})
+		w, _ := writerWithPod(t, lessee.Entry{Phase: lessee.PhaseAnswered, State: lessee.Assigned, Container: "c", Owner: lessee.Owner{Interface: answered}})
 		now := time.Now()
 		w.burst.recordPod(now, "default/web")
 		if got := w.burst.remainingWriteDelay(now, "default/web", w.expectsFurtherAdd); got != want {

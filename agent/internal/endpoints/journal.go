@@ -92,7 +92,7 @@ func (f *facts) list(d *draft, entries []lessee.Entry) error {
 			return err
 		}
 		// During a live migration, the virtual machine's newer pod is on the node that has the lease.
-		if first.BelongsToVirtualMachine() {
+		if first.Traits().SharesAddresses {
 			if held, err := f.isLeasedAndPinned(first); !held {
 				return err
 			}

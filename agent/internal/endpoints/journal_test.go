@@ -19,7 +19,9 @@ import (
 // ADD takes it over: until then the endpoint is all that leads there.
 func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 	answered := func(ifname, addr, container string) lessee.Entry {
-		return lessee.Entry{Addr: netip.MustParseAddr(addr), State: lessee.Assigned, Sticky: true, Container: container, Owner: lessee.Owner{PodUID: "u", Interface: ifname}}
+		e := lessee.Entry{Addr: netip.MustParseAddr(addr), State: lessee.Assigned, Sticky: true, Container: container, Owner: lessee.Owner{PodUID: "u", Interface: ifname}}
+		e.NamePhase()
+		return e
 	}
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{
 		{Interface: "net1", Addr: netip.MustParseAddr("10.0.0.1")}, {Interface: "net1", Addr: netip.MustParseAddr("fd00::1")},
@@ -50,7 +52,7 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 	first := lease.EndpointAddress{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.1")}
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{first, {Interface: "net1", Addr: netip.MustParseAddr("10.0.0.2")}}}
-	entry := lessee.Entry{Addr: first.Addr, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
+	entry := lessee.Entry{Addr: first.Addr, Phase: lessee.PhaseAnswered, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
 	for networks, want := range map[string]int{"": 1, "net": 2, "[": 2} {
 		pod := &corev1.Pod{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}
 		if got := (&facts{pod: pod}).desiredEndpoint(old, []lessee.Entry{entry}).Addresses; len(got) != want {
@@ -112,7 +114,7 @@ func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
 
 func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) {
 	answered := lessee.Entry{
-		Addr: netip.MustParseAddr("10.0.0.1"), State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"},
+		Addr: netip.MustParseAddr("10.0.0.1"), Phase: lessee.PhaseAnswered, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"},
 	}
 	earlier := netip.MustParseAddr("10.0.0.2")
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{{Interface: "data", Addr: earlier}}}
@@ -127,7 +129,7 @@ func TestAnnotationKeepsNoAddressOnAnInterfaceWhoseAddWasAnswered(t *testing.T) 
 
 func TestRequestThatTheJournalHasNeedsNoPinToBeRecorded(t *testing.T) {
 	granted, undecided := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
-	answered := lessee.Entry{Addr: granted, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
+	answered := lessee.Entry{Addr: granted, Phase: lessee.PhaseAnswered, State: lessee.Assigned, Sticky: true, Container: "c1", Owner: lessee.Owner{PodUID: "u", Interface: "eth0"}}
 	exported := lease.Endpoint{
 		Sticky: true, Requested: []netip.Addr{granted, undecided},
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: granted}, {Interface: "net1", Addr: undecided}},

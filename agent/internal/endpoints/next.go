@@ -57,7 +57,7 @@ func (f *facts) rules() []rule {
 
 		isUnrecorded = isIdle && isLive && len(f.retainedFor(f.key)) == 0 && f.reportsUnrecordedAddress(&f.stored)
 		// The endpoint may name the pod to which the virtual machine has migrated, and each check would ask again.
-		mayHaveLeft = f.occasion == periodic && f.id.IsVirtualMachine() && (!isAssigned || f.entries[0].Moved || !isLive)
+		mayHaveLeft = f.occasion == periodic && f.id.Traits().SharesAddresses && (!isAssigned || f.entries[0].Moved || !isLive)
 	)
 	return []rule{
 		// The journal has assigned addresses for the name, so the endpoint lists them, once the watch shows their pod (journal.go).

@@ -16,7 +16,7 @@ func (f *facts) ownerOf(first *lessee.Entry) (kind, name string, endsWith lease.
 	if !first.Sticky {
 		return kind, name, lease.Reference{}
 	}
-	if identity.IsMachineEndpoint(&lease.Endpoint{Sticky: true, OwnerKind: kind, EndsWith: f.id.EndsWith}) == first.BelongsToVirtualMachine() {
+	if identity.OfEndpoint(&lease.Endpoint{Sticky: true, OwnerKind: kind, EndsWith: f.id.EndsWith}, "").Kind == first.Kind {
 		return kind, name, f.id.EndsWith
 	}
 	kind, name = workloadKindAndName(first)
@@ -27,7 +27,7 @@ func (f *facts) ownerOf(first *lessee.Entry) (kind, name string, endsWith lease.
 // a StatefulSet or a virtual machine.
 func workloadKindAndName(e *lessee.Entry) (kind, name string) {
 	switch {
-	case e.BelongsToVirtualMachine():
+	case e.Traits().HasOwnName:
 		return e.Kind, e.Pod
 	case e.EndsWith != lease.Reference{}:
 		return e.EndsWith.Kind, e.EndsWith.Name

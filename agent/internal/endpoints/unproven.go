@@ -103,7 +103,7 @@ func (f *facts) assumedAddresses(d *draft, journal []lessee.Entry) (assumed []ne
 	}
 	for _, j := range journal {
 		replaces := func(other lessee.Entry) bool { return other.Owner == j.Owner && other.Answered() }
-		if j.Sticky && j.Phase() == lessee.PhaseSandboxUnknown && !reported.Has(j.Addr) && !d.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
+		if j.Sticky && j.Phase == lessee.PhaseSandboxUnknown && !reported.Has(j.Addr) && !d.Has(j.Addr) && slices.ContainsFunc(journal, replaces) {
 			assumed = append(assumed, j.Addr)
 		}
 	}

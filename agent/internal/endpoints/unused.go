@@ -50,7 +50,7 @@ func (f *facts) dropUnused(d *draft) error {
 	if f.pod.Status.PodIP == "" || !f.identities.MayInheritAddresses(f.pod) {
 		return nil
 	}
-	if err := f.requireRead(); err != nil || !d.Sticky || identity.IsMachineEndpoint(&d.Endpoint) != f.id.IsVirtualMachine() {
+	if err := f.requireRead(); err != nil || !d.Sticky || identity.OfEndpoint(&d.Endpoint, "").Kind != f.id.Kind {
 		return err
 	}
 	progress, retained, isOfEarlierPod := f.addProgress(nil), f.retainedFor(f.name), !f.namesPod(&d.Endpoint)
@@ -64,7 +64,7 @@ func (f *facts) dropUnused(d *draft) error {
 	}
 	// The collector releases what an earlier pod has given up only once the endpoint names the present pod.
 	isGivenUp := func(r lessee.Entry) bool {
-		return !r.BelongsToVirtualMachine() && !d.Has(r.Addr) && isUnused(toEndpointAddress(&r))
+		return !r.Traits().SharesAddresses && !d.Has(r.Addr) && isUnused(toEndpointAddress(&r))
 	}
 	isEmptied := len(d.Addresses) == 0 && !slices.ContainsFunc(retained, isBetweenSandboxes) && !f.reportsUnrecordedAddress(&d.Endpoint)
 	if !slices.ContainsFunc(d.Addresses, isUnused) && !(isOfEarlierPod && (isEmptied || slices.ContainsFunc(retained, isGivenUp))) {
@@ -73,7 +73,7 @@ func (f *facts) dropUnused(d *draft) error {
 	if current, err := f.isPodCurrent(); !current {
 		return err
 	}
-	if f.id.IsVirtualMachine() {
+	if f.id.Traits().SharesAddresses {
 		if err := f.checkNoNewerVirtualMachinePod(d); err != nil {
 			return err
 		}

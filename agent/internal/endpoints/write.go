@@ -171,7 +171,7 @@ func (w *Writer) findPod(namespace, name string) *corev1.Pod {
 		return pod
 	}
 	for _, e := range w.journalEntriesByName(namespace, name) {
-		if e.State != lessee.Assigned || !e.BelongsToVirtualMachine() {
+		if e.State != lessee.Assigned || !e.Traits().HasOwnName {
 			continue
 		}
 		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.RuntimePodUID(pod) == e.Owner.PodUID {

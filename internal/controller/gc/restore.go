@@ -44,8 +44,9 @@ func (t restoreEndpoint) do(ctx context.Context, r *reconciler) (again bool, err
 	if !r.hasPins(deleted.Namespace, deleted.Name) || OmitsPinnedAddress(r.Caches, &deleted.Record) {
 		return false, nil // The lessees write a missing endpoint from their journals.
 	}
-	f := r.cachedFacts(identity.OfEndpoint(&deleted.Record, ""))
-	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
+	id := identity.OfEndpoint(&deleted.Record, "")
+	f := r.cachedFacts(id)
+	if !lease.TraitsOf(id.Kind).HasOwnName && deleted.Record.EndsWith == (lease.Reference{}) && !f.IsWanted(deleted.Name) {
 		if stays, err := IsPodAlive(ctx, r.Cluster, &deleted.Record); err != nil || !stays {
 			return false, err
 		}

@@ -30,7 +30,7 @@ func checkPodsAreInTheirNodesParts(v *indexedSnapshot, report reportViolationFun
 	for _, pool := range v.perNodePools {
 		for _, node := range v.Hosts {
 			for e := range node.assignedJournalEntries {
-				if node.Object == nil || e.BelongsToVirtualMachine() || !v.pools[pool.Name].Addresses.Contains(e.Addr) {
+				if node.Object == nil || e.Traits().KeepsAddressesAnywhere || !v.pools[pool.Name].Addresses.Contains(e.Addr) {
 					continue
 				}
 				if former, ok := pool.FormerNumber(node.Object, e.Addr); ok {

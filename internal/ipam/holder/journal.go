@@ -188,7 +188,7 @@ func demoteEarlierSandboxAddresses(podCandidates []journalEntryCandidate) {
 // unknown.
 func NewJournalEntry(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lessee.Entry {
 	return lessee.Entry{
-		Addr: addr, State: lessee.Assigned, Since: now,
+		Addr: addr, Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Since: now,
 		Owner: lessee.Owner{PodUID: identity.RuntimePodUID(pod), Interface: ifname}, Container: lessee.UnknownSandbox,
 		Namespace: pod.Namespace, Pod: id.Name, Kind: id.Kind, Bearer: id.Pod, Sticky: id.Sticky, EndsWith: id.EndsWith,
 	}

@@ -66,7 +66,7 @@ func NewHeir(in *Input, selected *SelectedPools) *Heir {
 	named, isNamed := in.NamedPools()
 	h := &Heir{in: in, selected: selected, networkByInterface: in.Networks(), pools: slices.Concat(selected.IPv4, selected.IPv6, named), isNamed: isNamed}
 	bySetting := in.SwitchesPools && !in.Decoded.IsMigrationTarget
-	followsParts := !in.Decoded.Identity.IsVirtualMachine() && slices.ContainsFunc(h.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode != nil })
+	followsParts := !in.Decoded.Identity.Traits().KeepsAddressesAnywhere && slices.ContainsFunc(h.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode != nil })
 	h.switchesPools = bySetting || followsParts
 	return h
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // KubeVirtInterfaceName returns the name that KubeVirt gives to the pod interface for a secondary network of a
@@ -72,9 +73,9 @@ func (p *Pod) PassesInterfaceToVM(ifname string) bool {
 }
 
 // AdviceForAddressOfOtherMachine returns the way out for a pod whose static address belongs to another virtual
-// machine. It returns an empty string unless the pod runs a virtual machine too.
-func AdviceForAddressOfOtherMachine(pod *corev1.Pod) string {
-	if _, ok := identity.VirtualMachineNameOf(pod); !ok {
+// machine. It returns an empty string unless h is one, and the pod runs one too.
+func AdviceForAddressOfOtherMachine(h lease.Holder, pod *corev1.Pod) string {
+	if _, ok := identity.VirtualMachineNameOf(pod); !ok || h.Kind != lease.HolderMachine {
 		return ""
 	}
 	if identity.IsMigrationReceiver(pod) {

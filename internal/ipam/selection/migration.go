@@ -25,7 +25,7 @@ func (p *Pod) takesOverOwnGuest() bool { return p.Machine != "" && p.isMigrating
 // network names. These pools take precedence over outdated annotations. The result is nil unless the pod
 // is the target of a live migration, and its virtual machine keeps its addresses.
 func (in *Input) networkPoolsIfAnnotationsOutdated(version int64) (names []string, pools []*v2beta1.SpiderIPPool) {
-	if !in.Decoded.takesOverOwnGuest() || !in.Decoded.Identity.IsVirtualMachine() {
+	if !in.Decoded.takesOverOwnGuest() || !in.Decoded.Identity.Traits().SharesAddresses {
 		return nil, nil
 	}
 	if names = in.DefaultIPv4; version == 6 {

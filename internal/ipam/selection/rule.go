@@ -37,8 +37,8 @@ const (
 // The rules about nodes do not apply if in.Node is nil.
 func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr) (refusal string) {
 	moved, anyKept := Moved, Kept|Moved
-	if in.Decoded != nil && in.Decoded.Identity.IsVirtualMachine() {
-		moved, anyKept = 0, 0 // A virtual machine keeps its address wherever it runs.
+	if in.Decoded != nil && in.Decoded.Identity.Traits().KeepsAddressesAnywhere {
+		moved, anyKept = 0, 0
 	}
 	for _, rule := range []struct {
 		appliesTo Standing

@@ -34,12 +34,12 @@ type Identity struct {
 	EndsWith lease.Reference
 }
 
-// IsVirtualMachine reports whether the identity is a virtual machine.
-func (i Identity) IsVirtualMachine() bool { return i.Kind == KindMachine }
+// Traits says what the identity is like.
+func (i Identity) Traits() lease.Traits { return lease.TraitsOf(i.Kind) }
 
 // KeepsAddressesByPodName reports whether the addresses are kept for the next pod of the same name, as in a
 // StatefulSet.
-func (i Identity) KeepsAddressesByPodName() bool { return i.Sticky && !i.IsVirtualMachine() }
+func (i Identity) KeepsAddressesByPodName() bool { return i.Sticky && !i.Traits().HasOwnName }
 
 // AddressKeepingRules holds the settings that decide which pods and virtual machines keep their addresses
 // when a pod ends.

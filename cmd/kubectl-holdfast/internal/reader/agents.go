@@ -87,6 +87,9 @@ func (r *Reader) forEachAgent(ctx context.Context, agents []*corev1.Pod, ask fun
 func (r *Reader) fetchJournal(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	entries := []view.JournalEntry{}
 	err := r.askAgent(ctx, agent, AgentContainer, "journal", &entries, withSocket(agent, "journal", "--output", "json")...)
+	for i := range entries {
+		entries[i].NamePhase() // The agent may be of the last release.
+	}
 	return entries, err
 }
 

@@ -68,7 +68,7 @@ func (f *Feature) mayGuestUseAddressesElsewhere(pod *selection.Pod, entries []le
 func (f *Feature) refuseGuestWithUnknownAddress(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, selected *selection.SelectedPools) error {
 	families := min(len(selected.IPv4), 1) + min(len(selected.IPv6), 1)
 	allStatic := families > 0 && len(selected.Chosen) == families
-	if !pod.IsMigrationTarget || !pod.Identity.IsVirtualMachine() || allStatic {
+	if !pod.IsMigrationTarget || !pod.Identity.Traits().SharesAddresses || allStatic {
 		return nil
 	}
 	if fromElsewhere, err := f.isGuestOfOtherMachine(ctx, pod, q.Interface); err != nil || !fromElsewhere {

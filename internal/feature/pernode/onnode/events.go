@@ -23,7 +23,7 @@ func (f *Feature) warnIfRenumberedUnderPods(node *corev1.Node) {
 	var pods []string
 	var firstPart string
 	current := node.Labels[v2beta1.LabelNodeNumber]
-	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Assigned && !e.BelongsToVirtualMachine() }) {
+	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Assigned && !e.Traits().KeepsAddressesAnywhere }) {
 		stored, ok := f.Pools.Get(agentapi.PoolOfEntry(&e))
 		if !ok {
 			continue

@@ -104,7 +104,7 @@ func (f *Feature) evictLongestRetainedAddress(of *agentapi.Decision, exhausted [
 		if freeSoon && slices.ContainsFunc(of.Plan.Pools(), inExhaustedPool) {
 			return
 		}
-		if err != nil || !ok || pool.Spec.PerNode == nil || e.State != lessee.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
+		if err != nil || !ok || pool.Spec.PerNode == nil || e.State != lessee.Retained || e.Traits().KeepsAddressesAnywhere || slices.ContainsFunc(free, d.Prefix.Contains) {
 			continue
 		}
 		needed := slices.Contains(exhausted, d.Pool)
@@ -187,7 +187,7 @@ func runsWithoutUnleasedAddress(pod *corev1.Pod, e *lease.Endpoint, addr netip.A
 // need the addresses, and no pod of this node can use them.
 func (f *Feature) Resync() {
 	node := f.OwnNode.Cached()
-	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Retained && !e.BelongsToVirtualMachine() }) {
+	for _, e := range f.Lessee.Where(func(e *lessee.Entry) bool { return e.State == lessee.Retained && !e.Traits().KeepsAddressesAnywhere }) {
 		name := agentapi.PoolOfEntry(&e)
 		pool, ok := f.Pools.Get(name)
 		if !ok || node == nil || f.Pods.HasLivePod(&e) {

@@ -259,7 +259,7 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		p.require(nodesMatchingSelector(in.agentNodes()), "Holdfast runs only on the nodes with "+in.Settings.AgentNodes)
 	}
 	// Kept addresses come next, so that their requirement prevails over a contradicting one.
-	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
+	if decoded.Identity.Traits().KeepsAddressesAnywhere || mode == modeRequired {
 		for _, i := range interfaces {
 			i.forEachKeptAddress(p.require)
 		}

@@ -29,7 +29,7 @@ func (in *Inputs) keptAddresses(pod *selection.Pod) (kept []keptAddress) {
 		return nil
 	}
 	e, err := cluster.FromSpiderEndpoint(in.Endpoint)
-	if err != nil || !e.Sticky || identity.IsMachineEndpoint(&e) != pod.Identity.IsVirtualMachine() {
+	if err != nil || !e.Sticky || identity.OfEndpoint(&e, "").Kind != pod.Identity.Kind {
 		return nil
 	}
 	for _, a := range e.Addresses {
