@@ -19,13 +19,12 @@ import (
 
 // claimCase has two nodes, and a pool of four addresses with the name of the case.
 type claimCase struct {
-	*roles
-	*testing.T
+	scene
 	name     string
-	one, two *roleAgent
+	one, two *sceneNode
 }
 
-func (r *roles) claims(t *testing.T, one, two *roleAgent) {
+func (r *scene) claims(one, two *sceneNode) {
 	for i, test := range []struct {
 		name string
 		run  func(claimCase)
@@ -37,8 +36,12 @@ func (r *roles) claims(t *testing.T, one, two *roleAgent) {
 		{"ClaimSaysWhyItHasNoAddress", claimCase.refused},
 	} {
 		name := fmt.Sprintf("case%d", i)
-		r.pool(t, name, fmt.Sprintf("10.4%d.0.0/24", i))
-		t.Run(test.name, func(t *testing.T) { test.run(claimCase{r, t, name, one, two}) })
+		r.knownPool(name, fmt.Sprintf("10.4%d.0.0/24", i), one, two)
+		r.Run(test.name, func(t *testing.T) {
+			c := claimCase{*r, name, one, two}
+			c.T = t
+			test.run(c)
+		})
 	}
 }
 
@@ -67,10 +70,10 @@ func (c claimCase) failedMigration() {
 	c.pinned(addr, "case1", "two") // before the ADD
 	c.gets(c.two, target, "lan", addr)
 	c.says("lan", addr, target.Name, "SuccessfulAllocation")
-	c.hasEndpoint(c.T, "case1", "two")
+	c.hasEndpoint("case1", "two")
 	c.ends(c.two, target)
 	c.pinned(addr, "case1", "one")
-	c.hasEndpoint(c.T, "case1", "one")
+	c.hasEndpoint("case1", "one")
 	c.says("lan", addr, source.Name, "SuccessfulAllocation")
 }
 
@@ -109,13 +112,6 @@ func (c claimCase) refused() {
 	c.gets(c.one, pod, "lan", "10.44.0.2/24")
 }
 
-func (c claimCase) must(err error) {
-	c.Helper()
-	if err != nil {
-		c.Fatal(err)
-	}
-}
-
 // claim creates the claim of a network of the machine, as KubeVirt's ipam-extensions name it.
 func (c claimCase) claim(network string, ips ...string) {
 	c.Helper()
@@ -131,18 +127,19 @@ func (c claimCase) claim(network string, ips ...string) {
 }
 
 // plain returns a pod with an interface for each network. All name the claim of the network lan.
-func (c claimCase) plain(on *roleAgent, suffix string, annotations map[string]string, networks ...string) *corev1.Pod {
+func (c claimCase) plain(on *sceneNode, suffix string, annotations map[string]string, networks ...string) *corev1.Pod {
 	var elements []string
 	for _, n := range networks {
 		elements = append(elements, fmt.Sprintf(`{"name": %q, "interface": %q, "ipam-claim-reference": "%[1]s.lan"}`, c.name, selection.KubeVirtInterfaceName(n)))
 	}
-	pod := on.podOf(c.name+"-"+suffix, false)
-	pod.Annotations = annotations
+	pod := &corev1.Pod{Name: c.name + "-" + suffix, Annotations: annotations, Spec: corev1.PodSpec{
+		NodeName: on.object.Name, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}, RestartPolicy: corev1.RestartPolicyNever,
+	}}
 	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, "k8s.v1.cni.cncf.io/networks", "["+strings.Join(elements, ",")+"]")
 	return pod
 }
 
-func (c claimCase) launcher(on *roleAgent, suffix string, annotations map[string]string, networks ...string) *corev1.Pod {
+func (c claimCase) launcher(on *sceneNode, suffix string, annotations map[string]string, networks ...string) *corev1.Pod {
 	pod := c.plain(on, suffix, annotations, networks...)
 	pod.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
 	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: c.name, UID: "instance", Controller: new(true)}}
@@ -159,12 +156,12 @@ func attachment(pod *corev1.Pod, network string) cni.Attachment {
 	return cni.Attachment{ContainerID: "sandbox-of-" + pod.Name, Interface: selection.KubeVirtInterfaceName(network), Pod: cni.Pod{Namespace: "default", Name: pod.Name, UID: string(pod.UID)}}
 }
 
-func (c claimCase) ask(on *roleAgent, pod *corev1.Pod, network string) (*cni.AddResult, error) {
+func (c claimCase) ask(on *sceneNode, pod *corev1.Pod, network string) (*cni.AddResult, error) {
 	return (&cni.Client{Socket: on.Socket}).Add(c.Context(), cni.AddRequest{Attachment: attachment(pod, network), Network: c.name, DefaultIPv4Pools: []string{c.name}})
 }
 
 // gets repeats an ADD that fails, as a kubelet does.
-func (c claimCase) gets(on *roleAgent, pod *corev1.Pod, network, want string) {
+func (c claimCase) gets(on *sceneNode, pod *corev1.Pod, network, want string) {
 	c.Helper()
 	apitest.Eventually(c.T, func() string {
 		got, err := c.ask(on, pod, network)
@@ -178,18 +175,18 @@ func (c claimCase) gets(on *roleAgent, pod *corev1.Pod, network, want string) {
 	})
 }
 
-func (c claimCase) fails(on *roleAgent, pod *corev1.Pod, network, words string) {
+func (c claimCase) fails(on *sceneNode, pod *corev1.Pod, network, words string) {
 	c.Helper()
 	if got, err := c.ask(on, pod, network); err == nil || !strings.Contains(err.Error(), words) {
 		c.Fatalf("%s gets %+v, %v, want an error with %q", pod.Name, got, err, words)
 	}
 }
 
-func (c claimCase) ends(on *roleAgent, pod *corev1.Pod) {
+func (c claimCase) ends(on *sceneNode, pod *corev1.Pod) {
 	at := attachment(pod, "lan")
 	at.Pod = cni.Pod{} // or the address would be kept for another sandbox of this pod, which never ran
 	c.must(on.Del(c.Context(), cni.DelRequest{Attachment: at}))
-	c.deletePod(c.T, pod.Name)
+	c.deletePod(pod)
 }
 
 func (c claimCase) says(network, ips, pod, reason string) {

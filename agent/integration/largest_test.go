@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"runtime/metrics"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -31,7 +29,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -64,11 +61,7 @@ func TestLargestObjectsOfATenantStopNoDutyAndStayInNoCache(t *testing.T) {
 	// No other test may inherit this server: etcd can stall when it compacts these objects, minutes later.
 	server := apitest.Start(t)
 	servers.Prepare(t, server)
-	config := cluster.NewRESTConfig(server, "holdfast-test")
-	r := &scene{
-		T: t, config: config, tenant: "tenant", victim: "victim", settings: daemon.DefaultConfig(),
-		kube: kubernetes.NewForConfigOrDie(config), store: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)),
-	}
+	r := emptyScene(t, server)
 	r.writeCostlyObjects()
 	r.writeLargeObjects(0)
 
@@ -143,16 +136,14 @@ func measureCost(t *testing.T) (judge func()) {
 func (r *scene) startAllDuties() <-chan http.Handler {
 	settings, webhook := daemon.DefaultConfig(), make(chan http.Handler, 1)
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
-	o := manager.Options{
-		Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history"),
-		EndpointSlices: true, ReplacePods: true, WebhookAddress: "unused",
-	}
+	o := r.controllerOptions()
+	o.EndpointSlices, o.ReplacePods, o.WebhookAddress = true, true, "unused"
 	serve := func(ctx context.Context, handler http.Handler) error {
 		webhook <- handler
 		<-ctx.Done()
 		return nil
 	}
-	runProgram(r.T, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
+	r.run("the controller", func(ctx context.Context, log *slog.Logger) error {
 		return manager.Run(manager.WithWebhookServer(ctx, serve), r.config, o, settings, log)
 	})
 	return webhook

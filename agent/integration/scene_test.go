@@ -1,12 +1,10 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -20,19 +18,16 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+	"k8s.io/klog/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent"
-	"github.com/holdfast-ipam/holdfast/agent/journal"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
 // scenesAtOnce is how many scenes play at the same time, each on its own API server. They mostly wait for the periods
@@ -45,7 +40,10 @@ var servers = apitest.Servers{Prepare: func(t testing.TB, config *rest.Config) {
 	apitest.Grant(t, config, "")
 }}
 
-func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
+func TestMain(m *testing.M) {
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // Requests fail on purpose here.
+	os.Exit(servers.Main(m))
+}
 
 // play is a claim, and the scene that shows it.
 type play struct {
@@ -56,10 +54,7 @@ type play struct {
 // TestPromisesHold runs whole agents and a whole controller with the chart's rights and admission policies. The
 // scenes play kubelet, runtime and Multus.
 func TestPromisesHold(t *testing.T) {
-	if testing.Short() {
-		t.Skip("short mode leaves whole agents out")
-	}
-	t.Parallel()
+	needsWholeAgents(t)
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	turns := make(chan struct{}, scenesAtOnce)
@@ -80,25 +75,7 @@ func installOtherKinds(t testing.TB, config *rest.Config) {
 	}
 }
 
-// runProgram runs a program until the test ends, or end is called. A test that fails shows the log.
-func runProgram(t *testing.T, name string, log *lines, program func(context.Context, *slog.Logger) error) (end func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := program(ctx, slog.New(slog.NewTextHandler(log, nil))); err != nil && ctx.Err() == nil {
-			t.Errorf("%s ended: %v", name, err)
-		}
-	})
-	end = sync.OnceFunc(func() { cancel(); running.Wait() })
-	t.Cleanup(func() {
-		if end(); t.Failed() {
-			t.Logf("log of %s:\n%s", name, &log.text)
-		}
-	})
-	return end
-}
-
-// scene has an API server and a controller of its own.
+// scene has an API server of its own.
 type scene struct {
 	*testing.T
 	config *rest.Config
@@ -108,26 +85,41 @@ type scene struct {
 	tenant, victim string
 	// settings configure the agents that start from now on.
 	settings daemon.Config
+	// used has the rights that its agents have used, as "verb resource".
+	used *sync.Map
+	// witness fails if the API server forbids a request of an agent that starts from now on.
+	witness testing.TB
 }
 
-// newScene starts the controller on an API server that has the chart's rights.
-func newScene(t *testing.T, server *rest.Config) *scene {
-	r := &scene{T: t, config: server, tenant: "tenant", victim: "victim", settings: daemon.DefaultConfig()}
-	r.settings.CoolDown.Duration = 100 * time.Millisecond
+// emptyScene returns a scene in which no program runs yet, on an API server that has the chart's rights.
+func emptyScene(t *testing.T, server *rest.Config) *scene {
+	r := &scene{T: t, config: server, tenant: "tenant", victim: "victim", settings: daemon.DefaultConfig(), used: &sync.Map{}, witness: t}
 	config := cluster.NewRESTConfig(server, "holdfast-test")
 	config.QPS = -1
 	r.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))
 	r.store = apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
+	return r
+}
+
+// newScene returns a scene with its namespaces and a controller, in which cool-down and hold-down are short.
+func newScene(t *testing.T, server *rest.Config) *scene {
+	r := emptyScene(t, server)
+	r.settings.CoolDown.Duration = 100 * time.Millisecond
 	for _, name := range []string{r.tenant, r.victim} {
 		r.did(r.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{Name: name}, metav1.CreateOptions{}))
 	}
 	settings := daemon.DefaultConfig()
-	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
-	o := manager.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}
-	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
-		return manager.Run(ctx, apitest.As(t, server, apitest.ControllerAccount), o, settings, log)
-	})
+	settings.HoldDown.Duration = time.Second // A scene ends an agent before it deletes the Node.
+	r.startController(r.controllerOptions(), settings)
 	return r
+}
+
+// needsWholeAgents begins a test that plays a scene beside the others.
+func needsWholeAgents(t *testing.T) {
+	if testing.Short() {
+		t.Skip("short mode leaves whole agents out")
+	}
+	t.Parallel()
 }
 
 // addr returns an address in one of the scene's subnets, which have 256 addresses each.
@@ -156,69 +148,6 @@ func (r *scene) await(claim string, holds func() bool) {
 		}
 		return "not true: " + claim
 	})
-}
-
-// sceneNode is a Node with its agent.
-type sceneNode struct {
-	cni.Client
-	object  *corev1.Node
-	options agent.Options
-	log     *lines
-	end     func()
-}
-
-// node creates a Node, with a number if one is given, and starts its agent.
-func (r *scene) node(name string, number ...int) *sceneNode {
-	r.Helper()
-	object := &corev1.Node{Name: name, Labels: map[string]string{"role": "worker"}}
-	for _, n := range number {
-		object.Labels[v2beta1.LabelNodeNumber] = fmt.Sprint(n)
-	}
-	object, err := r.kube.CoreV1().Nodes().Create(r.Context(), object, metav1.CreateOptions{})
-	r.must(err)
-	dir, err := os.MkdirTemp("", "scene") // short: the path of a socket has 108 bytes
-	r.must(err)
-	r.Cleanup(func() { os.RemoveAll(dir) })
-	n := &sceneNode{object: object, options: agent.Options{
-		Options: daemon.Options{NodeName: object.Name, Namespace: "kube-system", PodName: "holdfast-" + object.Name},
-		Socket:  filepath.Join(dir, "s"), Journal: filepath.Join(dir, "journal.db"), DRANET: filepath.Join(dir, "d"),
-	}}
-	n.Client = cni.Client{Socket: n.options.Socket}
-	r.start(n)
-	return n
-}
-
-// start starts the agent of a node, with the journal that it has.
-func (r *scene) start(n *sceneNode) {
-	r.Helper()
-	config, settings := apitest.As(r.T, r.config, apitest.NodeAccount), r.settings
-	apitest.OnNode(config, n.object)
-	n.log = &lines{}
-	n.end = runProgram(r.T, "the agent of "+n.object.Name, n.log, func(ctx context.Context, log *slog.Logger) error {
-		return agent.Run(ctx, config, n.options, settings, log)
-	})
-	r.await("the agent is ready", func() bool { s, err := n.Status(r.Context()); return err == nil && s.Ready })
-}
-
-// rewriteJournal changes each entry in the journal of an agent that has ended.
-func (r *scene) rewriteJournal(n *sceneNode, change func(*lessee.Entry)) {
-	r.Helper()
-	j, _, err := journal.Open(n.options.Journal, string(n.object.UID))
-	r.must(err)
-	defer func() { r.must(j.Close()) }()
-	entries, err := j.Load()
-	r.must(err)
-	for i := range entries {
-		change(&entries[i])
-	}
-	r.must(j.Write(entries, nil))
-}
-
-// dies ends the agent of a node and deletes the Node.
-func (r *scene) dies(n *sceneNode) {
-	r.Helper()
-	n.end()
-	r.must(r.kube.CoreV1().Nodes().Delete(r.Context(), n.object.Name, metav1.DeleteOptions{}))
 }
 
 // catchUp returns when an agent knows of all earlier changes of pools and of its pods: it has served a later pod from a
@@ -367,6 +296,12 @@ func (r *scene) ends(on *sceneNode, pod *corev1.Pod, interfaces ...string) {
 		at.Pod = cni.Pod{} // or the address would be kept for another sandbox
 		r.must(on.Del(r.Context(), cni.DelRequest{Attachment: at}))
 	}
+	r.deletePod(pod)
+}
+
+// deletePod deletes a pod by force.
+func (r *scene) deletePod(pod *corev1.Pod) {
+	r.Helper()
 	r.must(r.kube.CoreV1().Pods(pod.Namespace).Delete(r.Context(), pod.Name, *metav1.NewDeleteOptions(0)))
 }
 

@@ -1,4 +1,4 @@
-package standalone
+package integration
 
 import (
 	"context"
@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -22,7 +23,7 @@ import (
 )
 
 // entries asks the agent for its journal.
-func (n *node) entries(t *testing.T) []lessee.Entry {
+func (n *sceneNode) entries(t *testing.T) []lessee.Entry {
 	t.Helper()
 	var entries []lessee.Entry
 	response := n.raw(t, http.MethodGet, cni.PathJournal, "")
@@ -34,7 +35,7 @@ func (n *node) entries(t *testing.T) []lessee.Entry {
 }
 
 // raw sends a request that no plugin sends.
-func (n *node) raw(t *testing.T, method, path, body string) *http.Response {
+func (n *sceneNode) raw(t *testing.T, method, path, body string) *http.Response {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, "http://agent"+path, strings.NewReader(body))
 	if err != nil {
@@ -43,7 +44,7 @@ func (n *node) raw(t *testing.T, method, path, body string) *http.Response {
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", n.client.Socket)
+			return new(net.Dialer).DialContext(ctx, "unix", n.Socket)
 		},
 	}}
 	response, err := client.Do(request)
@@ -56,7 +57,7 @@ func (n *node) raw(t *testing.T, method, path, body string) *http.Response {
 	return response
 }
 
-func (n *node) addressesInUse(t *testing.T) int {
+func (n *sceneNode) addressesInUse(t *testing.T) int {
 	t.Helper()
 	used := 0
 	for _, e := range n.entries(t) {
@@ -68,84 +69,80 @@ func (n *node) addressesInUse(t *testing.T) int {
 }
 
 func TestPodsStartAndStopWhileTheAPIServerIsAway(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	web := c.pod(t, "web-0", "node-a", "web")
-	before := n.add(t, web, "c1")
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	web := r.netPod(n, "web-0", ofSet)
+	before := r.add(n, web, "c1")
 	// A watch reports in order: an agent that has seen the later pod has seen the other.
-	other := c.pod(t, "other", "node-a", "")
-	n.add(t, c.pod(t, "warm-up", "node-a", ""), "c2")
+	other := r.netPod(n, "other")
+	r.add(n, r.netPod(n, "warm-up"), "c2")
 
-	n.line.cut(t)
-	if after := n.add(t, web, "c3"); after != before {
+	n.line.cut()
+	if after := r.add(n, web, "c3"); after != before {
 		t.Errorf("restarted in place, the pod has %s and had %s", after, before)
 	}
-	n.add(t, other, "c4")
-	n.del(t, other, "c4")
-	n.del(t, web, "c3")
-	if again := n.add(t, web, "c5"); again != before {
+	r.add(n, other, "c4")
+	r.del(n, other, "c4")
+	r.del(n, web, "c3")
+	if again := r.add(n, web, "c5"); again != before {
 		t.Errorf("after a DEL, the pod has %s and had %s", again, before)
 	}
 	n.line.mend()
 }
 
 func TestAgentThatStartsWithoutTheAPIServerAnswersPodsItKnows(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	web := c.pod(t, "web-0", "node-a", "web")
-	stranger := c.pod(t, "stranger", "node-a", "")
-	before := n.add(t, web, "c1")
-	if err := n.stop(); err != nil {
-		t.Fatal(err)
-	}
-	n.line.cut(t)
-	n.start(t)
-	if after := n.add(t, web, "c2"); after != before {
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	web := r.netPod(n, "web-0", ofSet)
+	stranger := r.netPod(n, "stranger")
+	before := r.add(n, web, "c1")
+	n.end()
+	n.line.cut()
+	r.launch(n)
+	if after := r.add(n, web, "c2"); after != before {
 		t.Errorf("the pod has %s and had %s", after, before)
 	}
-	n.client.Patience = 0
-	if addr, err := n.tryAdd(t, stranger, "c3"); err == nil {
-		t.Errorf("a pod that the journal does not have got %s without the API server", addr)
+	if got, err := n.Add(t.Context(), cni.AddRequest{Attachment: inSandbox(stranger, "c3"), Network: "net"}); err == nil {
+		t.Errorf("a pod that the journal does not have got %v without the API server", got.Addresses)
 	}
-	n.client.Patience = 20 * time.Second
 	n.line.mend()
-	n.ready(t)
-	n.add(t, stranger, "c4")
+	r.awaitReady(n)
+	r.add(n, stranger, "c4")
 }
 
 func TestLostJournalGivesNoAddressTwice(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	var pods []cni.Pod
-	held := map[string]string{}
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	var pods []*corev1.Pod
+	held := map[netip.Addr]string{}
 	for i := range 12 {
-		set := ""
+		var owner []func(*corev1.Pod)
 		if i < 3 {
-			set = "web"
+			owner = append(owner, ofSet)
 		}
-		pod := c.pod(t, fmt.Sprintf("web-%d", i), "node-a", set)
+		pod := r.netPod(n, fmt.Sprintf("web-%d", i), owner...)
 		pods = append(pods, pod)
-		held[n.add(t, pod, fmt.Sprint("c", i))] = pod.Name
+		held[r.add(n, pod, fmt.Sprint("c", i))] = pod.Name
 	}
-	n.endpointsWritten(t, pods)
-	if err := n.stop(); err != nil {
+	r.endpointsWritten(pods...)
+	n.end()
+	if err := os.Remove(n.options.Journal); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(n.journal()); err != nil {
-		t.Fatal(err)
-	}
-	n.start(t)
-	n.ready(t)
+	r.start(n)
 	for i := range 20 {
-		pod := c.pod(t, fmt.Sprintf("new-%d", i), "node-a", "")
-		addr := n.add(t, pod, fmt.Sprint("n", i))
+		pod := r.netPod(n, fmt.Sprintf("new-%d", i))
+		addr := r.add(n, pod, fmt.Sprint("n", i))
 		if other, taken := held[addr]; taken {
 			t.Errorf("%s got %s, which %s has", pod.Name, addr, other)
 		}
 		held[addr] = pod.Name
 	}
 	for i, pod := range pods {
-		if addr := n.add(t, pod, fmt.Sprint("again", i)); held[addr] != pod.Name {
+		if addr := r.add(n, pod, fmt.Sprint("again", i)); held[addr] != pod.Name {
 			t.Errorf("%s came back with %s, which is %s's", pod.Name, addr, held[addr])
 		}
 	}
@@ -153,70 +150,65 @@ func TestLostJournalGivesNoAddressTwice(t *testing.T) {
 
 // endpointsWritten waits until every pod has its SpiderEndpoint, and there is no
 // other.
-func (n *node) endpointsWritten(t *testing.T, pods []cni.Pod) {
-	t.Helper()
-	eventually(t, "every pod has an endpoint", func() bool {
-		list, err := n.cluster.kinds.Endpoints(namespace).List(t.Context(), metav1.ListOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+func (r *scene) endpointsWritten(pods ...*corev1.Pod) {
+	r.Helper()
+	r.await("every pod has an endpoint", func() bool {
+		list, err := r.store.Kinds().Endpoints(namespace).List(r.Context(), metav1.ListOptions{})
+		r.must(err)
 		of := map[string]bool{}
 		for _, e := range list.Items {
 			of[e.Status.Current.UID] = true
 		}
-		return len(list.Items) == len(pods) && !slices.ContainsFunc(pods, func(p cni.Pod) bool { return !of[p.UID] })
+		return len(list.Items) == len(pods) && !slices.ContainsFunc(pods, func(p *corev1.Pod) bool { return !of[string(p.UID)] })
 	})
 }
 
 func TestRecreatedNodeInheritsNothing(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	old := n.add(t, c.pod(t, "old", "node-a", ""), "c1")
-	if err := n.stop(); err != nil {
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	old := r.add(n, r.netPod(n, "old"), "c1")
+	n.end()
+	if err := r.kube.CoreV1().Nodes().Delete(t.Context(), "node-a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.kube.CoreV1().Nodes().Delete(t.Context(), "node-a", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	c.createNode(t, "node-a")
-	n.start(t)
-	n.ready(t)
+	n.object = r.createNode("node-a")
+	r.start(n)
 	for i := range 20 {
-		if addr := n.add(t, c.pod(t, fmt.Sprintf("new-%d", i), "node-a", ""), fmt.Sprint("n", i)); addr == old {
+		if addr := r.add(n, r.netPod(n, fmt.Sprintf("new-%d", i)), fmt.Sprint("n", i)); addr == old {
 			t.Errorf("%s is assigned again, though the lease of the node that is gone has not ended", addr)
 		}
 	}
 }
 
 func TestAgentEndsWhenItsNodeIsAnother(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	if err := n.stop(); err != nil {
-		t.Fatal(err)
-	}
-	n.line.cut(t)
-	n.start(t) // by the journal
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	n.end()
+	n.line.cut()
+	r.launch(n) // by the journal
 	gone := func() bool {
-		_, err := os.Stat(n.client.Socket)
+		_, err := os.Stat(n.Socket)
 		return os.IsNotExist(err)
 	}
-	eventually(t, "the agent serves", func() bool { return !gone() })
-	if err := c.kube.CoreV1().Nodes().Delete(t.Context(), "node-a", metav1.DeleteOptions{}); err != nil {
+	r.await("the agent serves", func() bool { return !gone() })
+	if err := r.kube.CoreV1().Nodes().Delete(t.Context(), "node-a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	c.createNode(t, "node-a")
+	r.createNode("node-a")
 	n.line.mend()
-	eventually(t, "the agent has ended", gone)
-	if err := n.stop(); err == nil || !strings.Contains(err.Error(), "was replaced") {
+	r.await("the agent has ended", gone)
+	if err := n.result(); err == nil || !strings.Contains(err.Error(), "was replaced") {
 		t.Errorf("it ended with %v", err)
 	}
-	n.stop = func() error { return nil } // judged
 }
 
 func TestGarbageOnTheSocketCostsNothing(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	n.add(t, c.pod(t, "pod", "node-a", ""), "c1")
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	r.add(n, r.netPod(n, "pod"), "c1")
 	used := n.addressesInUse(t)
 	paths := []string{cni.PathAdd, cni.PathDel, cni.PathCheck, cni.PathGC, cni.PathStatus, "/", "/v1", "/v2/add"}
 	bodies := []string{"", "{", "[]", "null", "1", `"x"`, `{"pod":1}`, `{"valid":7}`, "\x00\xff",
@@ -239,62 +231,53 @@ func TestGarbageOnTheSocketCostsNothing(t *testing.T) {
 }
 
 func TestRuntimesGCGivesBackWhatNoAttachmentHolds(t *testing.T) {
-	c := newCluster(t)
-	n := c.addNode(t, "node-a")
-	kept := n.add(t, c.pod(t, "kept", "node-a", ""), "c1")
-	n.add(t, c.pod(t, "leaked", "node-a", ""), "c2")
-	err := n.client.GC(t.Context(), cni.GCRequest{
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	n := r.node("node-a")
+	kept := r.add(n, r.netPod(n, "kept"), "c1")
+	r.add(n, r.netPod(n, "leaked"), "c2")
+	err := n.GC(t.Context(), cni.GCRequest{
 		Network: "net", Valid: []cni.ValidAttachment{{ContainerID: "c1", Interface: "eth0"}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	assigned := slices.DeleteFunc(n.entries(t), func(e lessee.Entry) bool { return e.State != lessee.Assigned })
-	if len(assigned) != 1 || !strings.HasPrefix(kept, assigned[0].Addr.String()+"/") {
+	if len(assigned) != 1 || assigned[0].Addr != kept {
 		t.Errorf("assigned are %v, want %s only", assigned, kept)
 	}
 }
 
 func TestStatefulSetPodKeepsItsAddressWhenItsPoolsCannotBeTold(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.addNode(t, "node-a"), c.addNode(t, "node-b")
-	web := c.pod(t, "web-0", "node-a", "web")
-	before := a.add(t, web, "c0")
+	needsWholeAgents(t)
+	r := sceneWithNet(t, servers.Config(t))
+	a, b := r.node("node-a"), r.node("node-b")
+	web := r.netPod(a, "web-0", ofSet)
+	before := r.add(a, web, "c0")
 	on := a
 	for i, step := range []struct {
 		what, annotation string
-		spoil            func() error
-		to               *node
+		spoil            func()
+		to               *sceneNode
 	}{
 		{"the annotation is no JSON", "{", nil, a},
 		{"the annotation names a pool that does not exist", `{"ipv4":["none"]}`, nil, b},
 		{"the annotation names the other family", `{"ipv6":["six"]}`, nil, b},
-		{"the pool is disabled", "", func() error { return c.disablePool(t, "wide") }, a},
-		{"the pool is deleted", "", func() error {
-			return c.kinds.IPPools().Delete(t.Context(), "wide", metav1.DeleteOptions{})
-		}, b},
+		{"the pool is disabled", "", func() { r.patchPool("wide", types.MergePatchType, `{"spec":{"disable":true}}`) }, a},
+		{"the pool is deleted", "", func() { r.must(r.store.Kinds().IPPools().Delete(t.Context(), "wide", metav1.DeleteOptions{})) }, b},
 	} {
-		on.del(t, web, fmt.Sprint("c", i))
-		c.deletePod(t, "web-0")
+		r.del(on, web, fmt.Sprint("c", i))
+		r.deletePod(web)
 		if step.spoil != nil {
-			if err := step.spoil(); err != nil {
-				t.Fatal(err)
-			}
+			step.spoil()
 		}
-		c.annotation = step.annotation
-		web, on = c.pod(t, "web-0", step.to.name, "web"), step.to
-		if addr := on.add(t, web, fmt.Sprint("c", i+1)); addr != before {
+		web, on = r.netPod(step.to, "web-0", ofSet, withPools(step.annotation)), step.to
+		if addr := r.add(on, web, fmt.Sprint("c", i+1)); addr != before {
 			t.Errorf("when %s, the pod has %s and had %s", step.what, addr, before)
 		}
 	}
-	fresh := c.pod(t, "web-1", "node-a", "web")
-	if addr, err := a.tryAdd(t, fresh, "f"); err == nil {
+	fresh := r.netPod(a, "web-1", ofSet)
+	if addr, err := r.tryAdd(a, fresh, "f"); err == nil {
 		t.Errorf("a pod without an address got %s from a pool that is gone", addr)
 	}
-}
-
-func (c *cluster) disablePool(t *testing.T, name string) error {
-	_, err := c.kinds.IPPools().Patch(t.Context(), name, types.MergePatchType,
-		[]byte(`{"spec":{"disable":true}}`), metav1.PatchOptions{})
-	return err
 }

@@ -1,16 +1,17 @@
-package standalone
+package integration
 
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"os"
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -51,35 +52,36 @@ func TestAgentsGoOnAfterARestoreOfEtcd(t *testing.T) {
 }
 
 func restoreUnderPods(t *testing.T, server *apitest.Server, bump int64, young bool) {
-	c := newClusterAt(t, server.Config())
-	nodes := []*node{c.addNode(t, "a"), c.addNode(t, "b"), c.addNode(t, "c")}
-	running := map[string]string{} // pods by address
-	start := func(n *node, name, set string) (cni.Pod, string) {
-		pod := c.pod(t, name, n.name, set)
-		addr := n.add(t, pod, "sandbox-of-"+name)
+	servers.Prepare(t, server.Config())
+	r := sceneWithNet(t, server.Config())
+	nodes := []*sceneNode{r.node("a"), r.node("b"), r.node("c")}
+	running := map[netip.Addr]string{} // pods by address
+	start := func(n *sceneNode, name string, change ...func(*corev1.Pod)) (*corev1.Pod, netip.Addr) {
+		pod := r.netPod(n, name, change...)
+		addr := r.add(n, pod, "sandbox-of-"+name)
 		if other := running[addr]; other != "" {
 			t.Errorf("%s got %s, which %s has", name, addr, other)
 		}
 		running[addr] = name
 		return pod, addr
 	}
-	start(nodes[0], "web-0", "web")
-	ended, its := start(nodes[0], "ended", "")
-	c.renewal(t)
+	start(nodes[0], "web-0", ofSet)
+	ended, its := start(nodes[0], "ended")
+	r.renewal()
 	snapshot, err := server.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	nodes[0].del(t, ended, "sandbox-of-ended")
+	r.del(nodes[0], ended, "sandbox-of-ended")
 	delete(running, its)
-	c.deletePod(t, "ended")
+	r.deletePod(ended)
 	for i := range 40 { // more than two blocks
-		start(nodes[1+i%2], fmt.Sprint("late-", i), "")
+		start(nodes[1+i%2], fmt.Sprint("late-", i))
 	}
-	web1, home := start(nodes[1], "web-1", "web")
+	web1, home := start(nodes[1], "web-1", ofSet)
 	if !young {
-		c.renewal(t)
+		r.renewal()
 	}
 	if err := server.Restore(t.Context(), snapshot, bump); err != nil {
 		t.Fatal(err)
@@ -87,12 +89,12 @@ func restoreUnderPods(t *testing.T, server *apitest.Server, bump int64, young bo
 
 	// The kubelet ends a pod that the API server does not know, and its StatefulSet creates it
 	// again, here on another node. The others have a long grace period.
-	nodes[1].del(t, web1, "sandbox-of-web-1")
+	r.del(nodes[1], web1, "sandbox-of-web-1")
 	delete(running, home)
-	web1 = c.pod(t, "web-1", "c", "web")
+	web1 = r.netPod(nodes[2], "web-1", ofSet)
 	began := time.Now()
 	err = wait.PollUntilContextTimeout(t.Context(), time.Second, goesOn, true, func(context.Context) (bool, error) {
-		addr, err := nodes[2].tryAdd(t, web1, "next")
+		addr, err := r.tryAdd(nodes[2], web1, "next")
 		if err == nil && addr != home {
 			t.Errorf("web-1 had %s and gets %s", home, addr)
 		}
@@ -104,16 +106,16 @@ func restoreUnderPods(t *testing.T, server *apitest.Server, bump int64, young bo
 	t.Logf("new addresses after %s", time.Since(began).Round(time.Second))
 	running[home] = "web-1"
 	for i := range 60 {
-		start(nodes[i%3], fmt.Sprint("next-", i), "")
+		start(nodes[i%3], fmt.Sprint("next-", i))
 	}
 }
 
 // renewal waits until the election's Lease was renewed.
-func (c *cluster) renewal(t *testing.T) {
-	t.Helper()
+func (r *scene) renewal() {
+	r.Helper()
 	version := ""
-	eventually(t, "the Lease is renewed", func() bool {
-		l, err := c.kube.CoordinationV1().Leases("kube-system").Get(t.Context(), "holdfast", metav1.GetOptions{})
+	r.await("the Lease is renewed", func() bool {
+		l, err := r.kube.CoordinationV1().Leases("kube-system").Get(r.Context(), "holdfast", metav1.GetOptions{})
 		if err != nil {
 			return false
 		}
