@@ -42,7 +42,8 @@ type simNode struct {
 	number int
 	disk   *leasetest.Disk
 	// isFull is set while the disk takes no writes.
-	isFull atomic.Bool
+	isFull      atomic.Bool
+	quarantines simQuarantines
 	// diskOf is the UID of the node that the journal on the disk is of, empty
 	// for none.
 	diskOf string
@@ -144,6 +145,7 @@ func (h *sim) addNode(name string) *simNode {
 		if n.isFull.Load() {
 			return leasetest.Unsynced
 		}
+		n.quarantines.note(w)
 		return h.director.Wait(fmt.Sprintf("%s disk %d", p.name, w.N), simCall{who: p, stage: stageDisk}).disk
 	})
 	h.nodes = append(h.nodes, n)

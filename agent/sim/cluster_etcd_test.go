@@ -2,8 +2,6 @@ package sim
 
 import (
 	"context"
-	"github.com/holdfast-ipam/holdfast/agent"
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -12,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-ipam/holdfast/agent"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"

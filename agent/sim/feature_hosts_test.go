@@ -5,10 +5,12 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/kube/dra"
 	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -71,6 +73,26 @@ func (h *sim) takeAddressOfRunningPod() {
 	oneOf(h, h.kill, h.kill, h.leave)(p)
 }
 
+// simQuarantines follows the quarantines in a node's journal. A pod that finds no address ends one, and the address then
+// goes to the pod that has waited longest. That may be the one that has just given it up, which probes it again.
+type simQuarantines struct{ endedByAddr sync.Map }
+
+func (q *simQuarantines) note(w leasetest.DiskWrite) {
+	for _, e := range w.Puts {
+		if e.UsedBy != "" {
+			q.endedByAddr.Store(e.Addr, false)
+		}
+	}
+	for _, addr := range w.Drops {
+		q.endedByAddr.CompareAndSwap(addr, false, true)
+	}
+}
+
+func (q *simQuarantines) hasEnded(addr netip.Addr) bool {
+	ended, _ := q.endedByAddr.Load(addr)
+	return ended == true
+}
+
 // probe is the plugin after the answer to an ADD. If another holder answers, it tells the agent, and reports true. Only
 // a probe notices a host, so most hosts come just before one.
 func (h *sim) probe(p *simPod, q *cni.AddRequest, got *cni.AddResult) bool {
@@ -84,7 +106,7 @@ func (h *sim) probe(p *simPod, q *cni.AddRequest, got *cni.AddResult) bool {
 	var found []netip.Addr
 	for _, a := range got.Addresses {
 		addr := a.Prefix.Addr()
-		if slices.Contains(p.sandbox.setAside[q.Interface], addr) {
+		if slices.Contains(p.sandbox.setAside[q.Interface], addr) && !p.node.quarantines.hasEnded(addr) {
 			h.failOrCount("%s of %s has given %s up for a conflict, and gets it again", q.Interface, p.name, addr)
 		}
 		switch {

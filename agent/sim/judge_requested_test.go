@@ -3,14 +3,15 @@ package sim
 import (
 	"cmp"
 	"context"
-	"github.com/holdfast-ipam/holdfast/agent"
-	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
-	"github.com/holdfast-ipam/holdfast/lease/lessee"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-ipam/holdfast/agent"
+	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
+	"github.com/holdfast-ipam/holdfast/lease/lessee"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )

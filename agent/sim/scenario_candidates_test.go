@@ -2,11 +2,12 @@ package sim
 
 import (
 	"fmt"
-	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
 	"net/netip"
 	"slices"
 	"testing"
 	"time"
+
+	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
