@@ -34,11 +34,12 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 		e.Netns = map[string]string{}
 		for _, found := range netns {
 			e.Netns["sandbox of "+found] = found
+			e.Enter(lessee.PhaseAwaitingSandbox)
 		}
 		return e
 	}
 	kept := entry("ends", past)
-	kept.Since = began.Add(sandboxRetryCoolDown)
+	kept.Enter(lessee.PhaseCooling)
 	long := daemon.DefaultConfig()
 	long.CoolDown.Duration += time.Second
 	for claim, test := range map[string]struct {

@@ -9,9 +9,9 @@
 // These files handle the plugins' requests:
 //
 //   - server.go serves the socket, and logs and counts each request; errors.go builds the error messages.
-//   - add.go handles ADD. acquire.go has its loop, candidates.go the order of the addresses that it tries, and match.go
-//     the kept ones. request.go builds the request to package lessee, detail.go computes the gateway and routes of an
-//     address, forwarding.go says whether the pod stays a router, and notices.go records warnings for its author.
+//   - add.go handles ADD. acquire.go has its loop and its waits, round.go one round of it, and decide.go the round's
+//     decision. request.go builds the request to package lessee, detail.go computes the gateway and routes of an
+//     address, forwarding.go says whether the pod stays a router, and notices.go makes events from the decision.
 //   - del.go handles DEL, CHECK and GC, conflict.go chooses the probe and handles its findings, and release.go
 //     handles the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.
@@ -25,7 +25,7 @@
 //   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
 //   - lostjournal.go finds the addresses in use when the agent starts without its journal; disk.go notices a disk that
 //     takes no writes.
-//   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
+//   - prepare.go plays the rounds of a new pod early, so that its ADD need not wait for the API server.
 //   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
 //   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
 //   - leaks.go releases addresses whose DEL never came; netns.go and boot.go find out which sandboxes still exist.

@@ -47,7 +47,7 @@
 //     and computes the change again (blockstore.go).
 //  2. A lessee gives an address to at most one owner, and the journal entry is on disk before the answer
 //     (journal.go). The same owner gets the same answer. The address is released by the last DEL among the sandboxes
-//     that have asked for it, and a DEL of another sandbox changes nothing (lessee.go).
+//     that have asked for it, and a DEL of another sandbox changes nothing (release.go).
 //  3. A pinned address goes only to its holder. Unless the journal knows the pod's UID, the lessee first reads the
 //     block, and finds both pin and lease there (confirmPin, in place.go).
 //  4. A lease leaves a node in three ways. The node yields an address that is free by its journal (yield.go). Or
@@ -92,7 +92,7 @@
 // not exist. The next pod continues the placement, or [lessee.Lessee.Tidy] settles it.
 //
 // A later pod's node reads the endpoint, and then the block. If it has the lease, it confirms the pin. Otherwise
-// it takes the lease over, without the old node or a controller. [lessee.Lessee.Prepare] does this ahead of the ADD. Each
+// it takes the lease over, without the old node or a controller. An early round does this ahead of the ADD (ahead.go). Each
 // IP family is decided by itself, and an ADD succeeds only with an address in each family that it asks for.
 //
 // [lessee.Phase] divides the states further.
@@ -244,7 +244,8 @@
 //
 // # Reading order
 //
-// Begin with block.go and endpoint.go (shared state), and cluster.go (what can fail). All other files that this page
+// Begin with block.go and endpoint.go (shared state), cluster.go (what can fail), and kept.go (which kept address an
+// interface gets). All other files that this page
 // names are in package lessee, whose doc.go says where to go on.
 //
 // Package leasetest implements both interfaces, and can lose races, answers and unsynced writes. model/ checks the

@@ -489,7 +489,7 @@ proctype Watch(byte n) {
 }
 #endif
 
-/* ---- ADD of a StatefulSet pod, and Prepare (container 0) before the ADD ---- */
+/* ---- ADD of a StatefulSet pod, and its early round (container 0) before the ADD ---- */
 #define C	node[n].call[0]
 #define T	node[n].call[q]
 #define known(n, a)	((node[n].st[a] == Assigned || node[n].st[a] == Retained) && node[n].uid[a] == C.uid && leased(n, a))

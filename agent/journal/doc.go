@@ -4,7 +4,7 @@
 // The file has two buckets. "entries" has one record per address: the key is the address in 4 or 16 bytes
 // (netip.Addr.MarshalBinary), and the value is the entry as JSON. "meta" holds the format version of the
 // records, the UID of the node that they belong to, and a checksum of the records (key "tally"), which each
-// write updates.
+// write updates. An entry that an earlier release has written gets the name of its phase when it is read.
 //
 // bbolt writes a transaction with its checksum and syncs it before it returns. So a finished write survives a
 // crash of the process and of the node, and an unfinished write has no effect. bbolt does not protect against

@@ -129,8 +129,8 @@ func opensWhole(t *testing.T, release, node string) {
 	}
 	loaded := asJSON(t, entries).([]any)
 	for i, e := range entries {
-		if e.Phase.State() != e.State {
-			t.Errorf("%s is %s, and gets the phase %q", e.Addr, e.State, e.Phase)
+		if e.Enter(e.Phase); e.State != entries[i].State {
+			t.Errorf("%s is %s, and gets the phase %q", e.Addr, entries[i].State, e.Phase)
 		}
 		delete(loaded[i].(map[string]any), "phase")
 	}

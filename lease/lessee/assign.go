@@ -11,7 +11,7 @@ import (
 // newJournalEntry returns the journal entry of an address that this round assigns.
 func (r *Round) newJournalEntry(addr netip.Addr, phase Phase, since time.Time, detail json.RawMessage) Entry {
 	return Entry{
-		Addr: addr, Phase: phase, State: phase.State(), Since: since,
+		Addr: addr, Phase: phase, State: phase.state(), Since: since,
 		Owner: r.Owner, Container: r.Container, Namespace: r.Namespace, Pod: r.Pod,
 		Kind: r.Kind, Bearer: r.Bearer, EndsWith: r.EndsWith, Network: r.Network, Sticky: r.Sticky, Detail: detail,
 		Pinning: r.pinning, Ahead: r.ahead, Netns: withNetns(nil, r.Container, r.Netns),

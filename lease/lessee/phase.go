@@ -54,8 +54,8 @@ const (
 	PhaseYielding Phase = "yielding"
 )
 
-// State returns the state to which the phase belongs, or an empty one for [PhaseFree].
-func (p Phase) State() State {
+// state returns the state to which the phase belongs, or an empty one for [PhaseFree].
+func (p Phase) state() State {
 	switch p {
 	case PhasePrepared, PhaseAnswered, PhaseSandboxUnknown:
 		return Assigned
@@ -72,7 +72,7 @@ func (p Phase) State() State {
 }
 
 // Enter sets the phase of the entry, and its state.
-func (e *Entry) Enter(p Phase) { e.Phase, e.State = p, p.State() }
+func (e *Entry) Enter(p Phase) { e.Phase, e.State = p, p.state() }
 
 // phaseWithSandbox returns the phase of an assigned address whose latest sandbox is container.
 func phaseWithSandbox(container string) Phase {

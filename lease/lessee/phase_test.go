@@ -31,8 +31,10 @@ func TestEntryOfAnEarlierReleaseGetsItsPhase(t *testing.T) {
 	} {
 		var e lessee.Entry
 		err := json.Unmarshal([]byte("{"+stored+"}"), &e)
-		if e.NamePhase(); err != nil || e.Phase != want || want.State() != e.State {
-			t.Errorf("{%s} has phase %q, %v, want %q of state %q", stored, e.Phase, err, want, want.State())
+		var named lessee.Entry
+		named.Enter(want)
+		if e.NamePhase(); err != nil || e.Phase != want || e.State != named.State {
+			t.Errorf("{%s} has phase %q, %v, want %q of state %q", stored, e.Phase, err, want, named.State)
 		}
 	}
 }

@@ -72,6 +72,7 @@ func journalHas(state lessee.State, sticky bool, ifname string) step {
 			Addr: addrOf[ifname], State: state, Sticky: sticky, Namespace: "default", Pod: "web-0", Container: "c",
 			Owner: lessee.Owner{PodUID: "u", Interface: ifname}, Detail: []byte("{}"),
 		})
+		s.journal[len(s.journal)-1].NamePhase()
 	}
 }
 
@@ -229,6 +230,7 @@ func TestAddressStaysOnlyIfItIsBorneOut(t *testing.T) {
 	assumed := func(more ...step) []step {
 		return slices.Concat([]step{setPod, runsWith("10.0.0.1"), journalHas(lessee.Assigned, true, "eth0"), journalHas(lessee.Assigned, true, "net1"), both, func(s *scene) {
 			s.canSearchSandboxes, s.journal[1].Container = true, lessee.UnknownSandbox
+			s.journal[1].Enter(lessee.PhaseSandboxUnknown)
 		}}, more)
 	}
 	claims{

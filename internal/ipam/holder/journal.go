@@ -187,11 +187,13 @@ func demoteEarlierSandboxAddresses(podCandidates []journalEntryCandidate) {
 // NewJournalEntry returns a journal entry that assigns an address to a pod. The entry's sandbox ID is set to
 // unknown.
 func NewJournalEntry(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lessee.Entry {
-	return lessee.Entry{
-		Addr: addr, Phase: lessee.PhaseSandboxUnknown, State: lessee.Assigned, Since: now,
+	e := lessee.Entry{
+		Addr: addr, Since: now,
 		Owner: lessee.Owner{PodUID: identity.RuntimePodUID(pod), Interface: ifname}, Container: lessee.UnknownSandbox,
 		Namespace: pod.Namespace, Pod: id.Name, Kind: id.Kind, Bearer: id.Pod, Sticky: id.Sticky, EndsWith: id.EndsWith,
 	}
+	e.Enter(lessee.PhaseSandboxUnknown)
+	return e
 }
 
 // matchOwnerToPin corrects whom the journal entry assigns its address to, so that the entry agrees with the

@@ -116,7 +116,7 @@ func (r *replacement) Conclude(o agentapi.Outcome) (events []agentapi.Event) {
 				"%s keeps %s: %s. The request stands for the next restart. To withdraw it: %s --cancel",
 				e.Owner.Interface, e.Addr, i.obstacleTo(&request), selection.RenumberCommand(e.Namespace, e.Addr))})
 		} else {
-			events = append(events, agentapi.Event{Reason: "Renumbered", IsNormal: true, Text: fmt.Sprintf(
+			events = append(events, agentapi.Event{IsNormal: true, Reason: "Renumbered", Text: fmt.Sprintf(
 				"%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked", e.Owner.Interface, e.Addr, agentapi.PoolOfEntry(&e), request.Address)})
 		}
 	}
