@@ -69,7 +69,12 @@ func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.Admission
 				delete(asked, addr)
 			}
 		}
-		return h.validateStaticAddresses(ctx, q, &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, asked, at)
+		v, err := h.validateStaticAddresses(ctx, q, &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, asked, at)
+		if err != nil || len(v.errs) > 0 || !changed {
+			return v, err
+		}
+		ofEdit, err := h.validateListEdit(ctx, is, was, at)
+		return verdict{errs: ofEdit.errs, warnings: append(v.warnings, ofEdit.warnings...)}, err
 	})
 }
 

@@ -90,6 +90,7 @@ func TestAPIServer(t *testing.T) {
 		{"CertainAddressThatIsTakenIsRefused", s.addresses},
 		{"OnlyAddressesThatPodsAskForAreJudged", s.asked},
 		{"UpdateIsJudgedForNewlyAskedAddresses", s.newlyAsked},
+		{"SlipInTheListRenumbersNoMember", s.slips},
 		{"HolderOnItsWayOutIsAWarning", s.leaving},
 		{"OwnMachineAndOwnClaimAreNoReason", s.own},
 		{"PodGetsTheNetworksOfItsGroup", s.groups},

@@ -7,6 +7,7 @@
 // A SpiderSubnet is the frame of the pools with its network. subnet.go has its rules, member.go has what follows
 // for its pools, and automatic.go has the rules for the pools that the controller writes.
 //
+// slips.go judges an edit of a StatefulSet's list of addresses.
 // macs.go looks for other pods with a MAC address that a workload names.
 // links.go judges a network by what Linux can do with the links of a node.
 //

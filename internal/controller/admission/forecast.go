@@ -113,6 +113,9 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		}
 		found = facts.JudgeWorkload(ctx, w)
 	}
+	if former, isUpdate := forecast.SourceOf(was); isUpdate {
+		found = append(found, w.JudgeLostAddresses(former.Template.Annotations)...)
+	}
 	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeMACsOfOthers(ctx, w, facts)), nil
 }
 

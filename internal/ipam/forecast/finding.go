@@ -47,6 +47,9 @@ const (
 // SharedMAC is the reason of a finding with which two interfaces on one link have one MAC address.
 const SharedMAC Reason = "SharedMAC"
 
+// AddressLost is the reason of a finding with which a running pod's successor gets another address.
+const AddressLost Reason = "AddressLost"
+
 // Error returns cause and cure.
 func (f *Finding) Error() string {
 	switch {

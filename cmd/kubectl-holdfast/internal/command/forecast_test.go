@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	osexec "os/exec"
 	"path/filepath"
@@ -27,9 +28,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	apiserver "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/manager"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // webhook is a controller's webhook, registered by the chart's entries.
@@ -300,6 +303,13 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 	c.warns("a pod of another namespace has it", withMAC("StatefulSet", "lan"), "with a pod of another namespace")
 	c.must(c.kubectl("delete", "pod", "stranger", "--namespace=default"))
 
+	fixed := func(addr string) string {
+		return withSpec(kindDocument("Deployment", inNetworks("lan")+", holdfast.dev/addresses: "+addr), "strategy: {type: Recreate}")
+	}
+	c.apply(fixed("10.158.2.3"))
+	c.warns("a Deployment names another address", fixed("10.158.2.4"), "Deployment applies/app loses 10.158.2.3 with its next pod")
+	c.must(c.kubectl("delete", "deployment", "app"))
+
 	c.apply(pod(inNetworks("lan")))
 	c.runs("app", "10.158.1.2")
 	c.warns("a running pod gets a network", "", "pod app runs already", "annotate", "pod", "app", "--overwrite", "k8s.v1.cni.cncf.io/networks=lan,one")
@@ -314,6 +324,36 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 	}
 	hook.stop()
 	c.warns("the controller is away", web, "")
+}
+
+// The pools decide which entries of a plain list are for which interface, and so for which ordinal.
+func TestSlipInAPlainListIsRefused(t *testing.T) {
+	c := newCluster(t, "slips")
+	c.startWebhook(daemon.DefaultConfig())
+	c.apply(strings.Join([]string{
+		poolDocument("front", 1, 1, 9, ""), definitionDocument("front", `, "default_ipv4_ippool": ["front"]`, ""),
+		poolDocument("back", 2, 1, 9, ""), definitionDocument("back", `, "default_ipv4_ippool": ["back"]`, ""),
+	}, "\n---\n"))
+	set := func(list string) string {
+		return withSpec(kindDocument("StatefulSet", inNetworks("front, back")+", holdfast.dev/addresses: '"+list+"'"), "replicas: 2")
+	}
+	c.apply(set("10.158.1.1, 10.158.1.2, 10.158.2.1, 10.158.2.2"))
+	kept := netip.MustParseAddr("10.158.2.2")
+	b := lease.EmptyBlockOf(kept)
+	b.Hold(kept, lease.Identity{Namespace: c.namespace, Pod: "app-1", Interface: "net2"})
+	store := apitest.Must[*apiserver.Client](c)(apiserver.New(c.config, nil))
+	apitest.Must[lease.Block](c)(store.PutBlock(c.Context(), b))
+	apitest.Must[lease.Endpoint](c)(store.PutEndpoint(c.Context(), lease.Endpoint{
+		Namespace: c.namespace, Pod: "app-1", Node: "gone", Sticky: true, Addresses: []lease.EndpointAddress{{Interface: "net2", Addr: kept}},
+	}))
+	c.await("the webhook knows the pools", func() bool {
+		return strings.Contains(c.warnings(set("10.158.1.1, 10.158.1.2, 10.158.2.1, 10.158.2.3"), "apply", "--dry-run=server"), "app-1 loses 10.158.2.2 on net2")
+	})
+	c.warns("the same list in turns", set("10.158.1.1, 10.158.2.1, 10.158.1.2, 10.158.2.2"), "")
+	code, _, errOut := c.pipe(set("10.158.1.1, 10.158.1.2, 10.158.2.2, 10.158.2.3"), "why", "-f", "-")
+	if code != 1 || !strings.Contains(errOut, "moves 10.158.2.2 from app-1 to app-0") {
+		t.Errorf("a dropped entry ends with %d: %s", code, errOut)
+	}
 }
 
 func TestApplyOfTheExamplesPrintsNoWarning(t *testing.T) {
