@@ -33,6 +33,7 @@ type poolSummary struct {
 	Used     int64 `json:"used"`
 	Waiting  int64 `json:"waiting"`
 	Disabled bool  `json:"disabled,omitempty"`
+	Deleted  bool  `json:"beingDeleted,omitempty"`
 }
 
 func summarizePools(records *reader.AddressRecords, pools []view.Pool) []poolSummary {
@@ -41,7 +42,8 @@ func summarizePools(records *reader.AddressRecords, pools []view.Pool) []poolSum
 		pool := pools[i]
 		summaries = append(summaries, poolSummary{
 			Pool: pool.Name, Ranges: v2beta1.FormatRanges(pool.Addresses), Size: pool.Parts.Count(pool.Addresses), Waiting: pool.Waiting(), Disabled: pool.Stored.Spec.Disable,
-			Used: usage.Count(inventory.States()...) - usage.Count(inventory.Free, inventory.HeldByNode, inventory.CoolingDown),
+			Deleted: pool.Stored.DeletionTimestamp != nil,
+			Used:    usage.Count(inventory.States()...) - usage.Count(inventory.Free, inventory.HeldByNode, inventory.CoolingDown),
 		})
 	}
 	return summaries
@@ -88,7 +90,10 @@ func poolsTable(pools []poolSummary) commandOutput {
 	a := commandOutput{columns: []tableColumn{{name: "POOL"}, {name: "USE", tone: toneOfUse}, {name: "USED"}, {name: "WAITING", tone: toneOfWaiting}, {name: "RANGE"}}}
 	for _, pool := range pools {
 		ranges := strings.ReplaceAll(subnetview.FormatRanges(pool.Ranges), ",", ", ")
-		if pool.Disabled {
+		switch {
+		case pool.Deleted:
+			ranges += " (being deleted)"
+		case pool.Disabled:
 			ranges += " (disabled)"
 		}
 		a.rows = append(a.rows, []string{pool.Pool, formatUse(pool.Used, pool.Size), formatCount(pool.Used) + "/" + formatLarge(pool.Size), formatCount(pool.Waiting), ranges})
