@@ -102,7 +102,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, d *agentapi.Decision, e
 	if f, isOwnPredecessor := forecast.JudgeHolder(pod, holder); isOwnPredecessor {
 		text = "; " + f.Error()
 	}
-	return fmt.Errorf("%w%s%s%s%s", err, has, text, selection.AdviceForAddressOfOtherMachine(pinned, pod.Object), selection.RenumberAdvice(pinned, taken.Addr))
+	return fmt.Errorf("%w%s%s%s%s", err, has, text, selection.AdviceForAddressOfOtherMachine(pinned, pod.Object), selection.RenumberAdvice(pod.Object.Namespace, pinned, taken.Addr))
 }
 
 // fetchPodUsingAddress returns the pod that holds an address according to the status of the pools, or "".

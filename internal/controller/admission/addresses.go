@@ -177,7 +177,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
 		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first%s",
-			addr, &user, selection.RenumberAdvice(user.Holder, addr))))
+			addr, &user, selection.RenumberAdvice(q.Namespace, user.Holder, addr))))
 	}
 	if len(leaving) > 0 {
 		v.warnings = append(v.warnings, fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving)))

@@ -71,12 +71,22 @@ func warningAbout[T any, P interface {
 			for _, f := range found {
 				isEarly := f.MayComeLater && P(is).GetAnnotations()[helmReleaseAnnotation] != ""
 				if !isEarly && len(v.warnings) < maxForecastWarnings {
-					v.warnings = append(v.warnings, bounded.Shorten(ForecastPrefix+f.Sentence(), forecastWarningBytes))
+					v.warnings = append(v.warnings, forecastWarning(f))
 				}
 			}
 			return v, cmp.Or(err, ctx.Err()) // A forecast that has ended too late has missed pools.
 		})
 	})
+}
+
+// forecastWarning returns the warning for a finding. The server sees one object at a time, and Kustomize applies
+// workloads first.
+func forecastWarning(f forecast.Finding) string {
+	text := bounded.Shorten(ForecastPrefix+f.Sentence(), forecastWarningBytes)
+	if f.MayComeLater {
+		text += ". Ignore this if a pool or network that you apply next cures it"
+	}
+	return text
 }
 
 // judgeWorkload returns the findings for a pod or a workload. was is nil for a new one.
@@ -98,7 +108,9 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 	if was == nil {
 		pod.UID = "" // The pod does not exist yet.
 	}
-	w.MayKeepOtherAddresses = w.Kind == "StatefulSet" && was != nil
+	former, isUpdate := forecast.SourceOf(was)
+	w.MayKeepOtherAddresses = w.Kind == "StatefulSet" && isUpdate
+	w.Grows = isUpdate && former.Replicas != nil && int64(*former.Replicas) < w.Replicas
 	if w.Nodes = h.certainNodes(ctx, w); w.Kind == "DaemonSet" && w.Nodes != nil {
 		w.Replicas = int64(len(w.Nodes))
 	}
@@ -113,7 +125,7 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		}
 		found = facts.JudgeWorkload(ctx, w)
 	}
-	if former, isUpdate := forecast.SourceOf(was); isUpdate {
+	if isUpdate {
 		found = append(found, w.JudgeLostAddresses(former.Template.Annotations)...)
 	}
 	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeMACsOfOthers(ctx, w, facts)), nil

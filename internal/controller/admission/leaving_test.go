@@ -156,7 +156,10 @@ func (s *server) asked(t *testing.T, _ *server) {
 		{"an operator's pod with the list", newPod("default", "db-2", list, ofOperator), nil},
 		{"an operator's pod with one address", newPod("default", "db-2", `{"eth0": ["10.78.0.1"]}`, ofOperator), []string{"10.78.0.1"}},
 	} {
-		refusedFor(t, test.name, review(t, s.handler, test.is, nil), test.want...)
+		got := review(t, s.handler, test.is, nil)
+		if refusedFor(t, test.name, got, test.want...); strings.Contains(got, "renumber") {
+			t.Errorf("%s: one team is told to renumber another's database: %s", test.name, got)
+		}
 	}
 }
 

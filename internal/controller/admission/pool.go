@@ -232,7 +232,32 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 	case isEmpty(subtractSet(left, reserved)):
 		warnings = append(warnings, "SpiderReservedIPs have every address of this pool: no pod gets one")
 	}
-	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others), routerWarnings(p, left, others))
+	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others), gatewayMismatchWarnings(p, others), routerWarnings(p, left, others))
+}
+
+// gatewayMismatchWarnings warns if the other pools of a subnet have gateways, and none has that of p.
+func gatewayMismatchWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
+	subnet, _ := p.Spec.Prefix() // The pool is valid.
+	own, err := netip.ParseAddr(p.Spec.Gateway)
+	if err != nil {
+		return nil
+	}
+	var differ []string
+	for i := range others {
+		other := &others[i]
+		its, _ := other.Spec.Prefix()
+		switch gateway, err := netip.ParseAddr(other.Spec.Gateway); {
+		case err != nil || its != subnet || other.Name == p.Name || other.DeletionTimestamp != nil:
+		case gateway == own:
+			return nil
+		default:
+			differ = append(differ, fmt.Sprintf("%s (%s)", other.Name, gateway))
+		}
+	}
+	if len(differ) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("spec.gateway is %s, and the other pools of %s have another one: %s. Correct it, unless the subnet has several routers", own, subnet, joinFirstNames(differ))}
 }
 
 // routerWarnings names the routers among a pool's addresses, and the other pools that list one of its own routers.

@@ -189,7 +189,7 @@ func adviseRenumbering(users holderByAddress) string {
 	if len(kept) == 0 {
 		return ""
 	}
-	return " (a pod that keeps its address gets another one at its restart after: " +
+	return " (a pod that keeps its address gets another one at its restart, once it names another, or else after: " +
 		selection.RenumberCommand(users[kept[0]].Holder.Namespace, kept[:min(len(kept), maxNamesPerMessage)]...) + ")"
 }
 

@@ -85,9 +85,9 @@ func (w *Workload) SameAddress(pods int64, addr netip.Addr) Finding {
 }
 
 // judgePools compares the number of pods with the size of their pools of one IP version. The pods of a Job take turns, and
-// those of a StatefulSet that exists may keep addresses of other pools.
+// those of a StatefulSet that exists may keep addresses of other pools, so it is counted only when it grows.
 func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Finding {
-	if len(pools) == 0 || strings.HasSuffix(w.Kind, "Job") || w.MayKeepOtherAddresses {
+	if len(pools) == 0 || strings.HasSuffix(w.Kind, "Job") || w.MayKeepOtherAddresses && !w.Grows {
 		return nil
 	}
 	var size int64
@@ -105,6 +105,9 @@ func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Fin
 	has := fmt.Sprintf("there are only %d addresses for %s, in pool %s", size, i.Input.Interface, strings.Join(names, ", "))
 	if size == 1 {
 		has = fmt.Sprintf("there is only one address for %s, in pool %s", i.Input.Interface, strings.Join(names, ", "))
+	}
+	if w.MayKeepOtherAddresses {
+		has += ", unless its pods keep addresses of another pool"
 	}
 	switch {
 	case size < w.Replicas:

@@ -86,8 +86,13 @@ func (f *Finding) Sentence() string {
 	if f.Reason != NoAddress {
 		return f.Error()
 	}
-	return fmt.Sprintf("%s gets no address on %s: %s", f.Pod, f.Interface, f.Error())
+	return f.Pod + noAddress + f.Interface + ": " + f.Error()
 }
+
+const noAddress = " gets no address on "
+
+// SaysNoAddress reports whether a text has the sentence of a finding with the reason [NoAddress].
+func SaysNoAddress(text string) bool { return strings.Contains(text, noAddress) }
 
 // FindingOf returns the finding for an error. The text of one from package selection ends with the cure.
 func FindingOf(reason Reason, err error) Finding {

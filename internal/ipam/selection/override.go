@@ -59,13 +59,19 @@ func (in *Input) applyPoolOverrides(named poolNameList) poolNameList {
 	return named
 }
 
-// RenumberAdvice returns a clause that tells how to free an address that h keeps, with a leading semicolon. It returns
-// "" if no restart would free the address.
-func RenumberAdvice(h lease.Holder, addr netip.Addr) string {
-	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine {
+// RenumberAdvice returns a clause that tells a namespace how to free an address that h keeps, with a leading semicolon.
+// It returns "" if no restart would free the address, or if the holder is another namespace's business.
+func RenumberAdvice(namespace string, h lease.Holder, addr netip.Addr) string {
+	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine || h.Namespace != namespace {
 		return ""
 	}
-	return "; to give its holder another address at the next restart, run: " + RenumberCommand(h.Namespace, addr)
+	return "; " + HowToRenumber(namespace, addr)
+}
+
+// HowToRenumber says how the holder of an address gets another one. The command refuses a static address.
+func HowToRenumber(namespace string, addr netip.Addr) string {
+	return "to give its holder another address at the next restart, change the address that its pods name, or if they name none, run: " +
+		RenumberCommand(namespace, addr)
 }
 
 // RenumberCommand returns the command line that renumbers some addresses of one namespace, for the advice in events

@@ -22,6 +22,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -219,6 +220,7 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		{"a short mac", pod(inNetworks(`[{"name": "lan", "mac": "02:00"}]`)), "has an invalid mac"},
 		{"one interface twice", pod(inNetworks("lan@net2, one")), `two networks are for interface "net2"`},
 		{"a missing network", misspelt, "app gets no address on net1: there is no network lna in namespace applies"},
+		{"a network that Kustomize may create later", misspelt, "Ignore this if a pool or network that you apply next cures it"},
 		{"a network that Helm may create later", strings.Replace(misspelt, "{name: app}", "{name: app, annotations: {meta.helm.sh/release-name: app}}", 1), ""},
 		{"a closed network", pod(inNetworks("default/secret")), "is for pods of namespace default only"},
 		{"a closed network that is missing", pod(inNetworks("default/absent")), "is for pods of namespace default only"},
@@ -284,6 +286,8 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		{"two namespaces in one name", poolDocument("new", 9, 2, 9, `namespaceName: ["a,b"]`), `"a,b", which no namespace can be called`},
 		{"a router among a pool's addresses", poolDocument("new", 4, 1, 1, ""), "this pool gives 10.158.4.1, the gateway of pool gateway, only to a pod that names it"},
 		{"a gateway that another pool lists", poolDocument("new", 3, 9, 9, "gateway: 10.158.3.2"), "pool one gives 10.158.3.2, the gateway of pool new, only to"},
+		{"another gateway than that of the subnet's pools", poolDocument("new", 4, 20, 29, "gateway: 10.158.4.254"), "have another one: gateway (10.158.4.1)"},
+		{"the same gateway", poolDocument("new", 4, 20, 29, "gateway: 10.158.4.1"), ""},
 		{"a pool that is not marked as routed", pod(namesPool("gateway")), "kubectl annotate --overwrite spiderippool gateway holdfast.dev/routed=true"},
 		{"as many replicas as addresses, of which one is a router", withSpec(kindDocument("StatefulSet", inNetworks("routers")), "replicas: 2"), "there is only one address"},
 		{"a misspelt namespace", poolDocument("new", 9, 2, 9, "namespaceName: [applies, aplies]"), "names aplies, and there is no such namespace yet"},
@@ -302,6 +306,13 @@ func TestApplyWarnsAboutWhatCannotWork(t *testing.T) {
 		`, k8s.v1.cni.cncf.io/network-status: '[{"interface": "net1", "mac": "02:00:00:00:07:01"}]'`)))
 	c.warns("a pod of another namespace has it", withMAC("StatefulSet", "lan"), "with a pod of another namespace")
 	c.must(c.kubectl("delete", "pod", "stranger", "--namespace=default"))
+
+	growing := func(fields string) string { return withSpec(kindDocument("StatefulSet", inNetworks("one")), fields) }
+	c.apply(growing("replicas: 1"))
+	c.warns("a StatefulSet outgrows its pool", growing("replicas: 2"), "needs 2, and there is only one address for net1, in pool one, unless its pods keep")
+	c.apply(growing("replicas: 2"))
+	c.warns("a later edit", growing("replicas: 2, minReadySeconds: 1"), "")
+	c.must(c.kubectl("delete", "statefulset", "app"))
 
 	fixed := func(addr string) string {
 		return withSpec(kindDocument("Deployment", inNetworks("lan")+", holdfast.dev/addresses: "+addr), "strategy: {type: Recreate}")
@@ -353,6 +364,28 @@ func TestSlipInAPlainListIsRefused(t *testing.T) {
 	code, _, errOut := c.pipe(set("10.158.1.1, 10.158.1.2, 10.158.2.2, 10.158.2.3"), "why", "-f", "-")
 	if code != 1 || !strings.Contains(errOut, "moves 10.158.2.2 from app-1 to app-0") {
 		t.Errorf("a dropped entry ends with %d: %s", code, errOut)
+	}
+}
+
+func TestWhyFailsByTheWebhooksWarningIfPoolsAreHidden(t *testing.T) {
+	c := newCluster(t, "team")
+	c.startWebhook(daemon.DefaultConfig())
+	c.apply(poolDocument("lan", 1, 1, 9, "") + "\n---\n" + definitionDocument("lan", `, "default_ipv4_ippool": ["lan"]`, ""))
+	c.must(c.kubectl("create", "role", "developer", "--verb=get,list,create,patch", "--resource=pods,events,statefulsets,spiderendpoints"))
+	c.must(c.kubectl("create", "rolebinding", "developer", "--role=developer", "--user=developer"))
+	c.must(apitest.WriteKubeconfig(c.config, c.path, c.namespace, rest.ImpersonationConfig{UserName: "developer"}))
+	why := func(addr string) (int, string) {
+		code, out, errOut := c.pipe(kindDocument("StatefulSet", inNetworks("lan")+", holdfast.dev/addresses: "+addr), "why", "-f", "-")
+		return code, strings.Join(strings.Fields(out+errOut), " ")
+	}
+	c.await("the developer is told about an address outside the pool", func() bool {
+		_, text := why("10.158.1.30")
+		return strings.Contains(text, "app-0 gets no address on net1")
+	})
+	for addr, want := range map[string]int{"10.158.1.30": 1, "10.158.1.3": 0} {
+		if code, text := why(addr); code != want {
+			t.Errorf("with %s the exit code is %d, want %d: %s", addr, code, want, text)
+		}
 	}
 }
 

@@ -119,8 +119,7 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 	case a.Retained:
 		return planDeletionOfEndpoint(ctx, r, records, a, "its StatefulSet had asked to keep it for "+pod)
 	case a.Wanted:
-		return releasePlan{}, fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
-			a.KeptBy, selection.RenumberCommand(cmp.Or(a.Namespace, "default"), a.Address))
+		return releasePlan{}, fmt.Errorf("%s wants it: %s", a.KeptBy, selection.HowToRenumber(cmp.Or(a.Namespace, "default"), a.Address))
 	case !isLeased:
 		return releasePlan{}, fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
