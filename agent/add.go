@@ -23,6 +23,9 @@ import (
 // handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
 // [Agent.assign], [Agent.playRound], [lessee.Round.Acquire], and the journal.
 func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
+	if q.ContainerID == "" { // A request without a sandbox would count as an early round.
+		return nil, agentapi.InvalidConfigError(errors.New("the ADD names no container"))
+	}
 	isFirstNICOfPod := dra.IsInterface(q.Interface) && !dra.HasAnsweredNIC(a.lessee.OfPod(q.Pod.UID))
 	if err := a.heartbeat.checkNodeIsNotReplaced(ctx, isFirstNICOfPod); err != nil {
 		return nil, err

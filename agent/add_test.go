@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -92,4 +93,10 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	wanted("when its ADD is answered", 0)
 	a.leaseAheadOfCNIAdd(pod, r.Owner, r.Families)
 	wanted("behind its ADD", 0)
+}
+
+func TestAddWithoutAContainerIsRefused(t *testing.T) {
+	if _, err := new(Agent).handleCNIAdd(t.Context(), &cni.AddRequest{Interface: "eth0"}); err == nil || !strings.Contains(err.Error(), "names no container") {
+		t.Errorf("the ADD ends with %v", err)
+	}
 }
