@@ -239,6 +239,7 @@ func (s *situation) contradictionOfWebhook() string {
 		if _, cause, ok := strings.Cut(text, " gets no address on eth0: "); ok {
 			text = cause
 		}
+		text, _, _ = strings.Cut(text, ". Ignore this if") // Only apply sees one object at a time.
 		isAboutSize := strings.Contains(text, "there are only 0 addresses")
 		switch quoted, _ := json.Marshal(text); {
 		case s.kept == "" && s.failure == nil:
