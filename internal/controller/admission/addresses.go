@@ -90,6 +90,15 @@ func rejectInvalidAddressAnnotation(at *field.Path, annotations map[string]strin
 // staticAddresses maps each requested static address to the name of its interface in the annotation.
 type staticAddresses map[netip.Addr]string
 
+// set returns the addresses without their interfaces.
+func (asked staticAddresses) set() *netipx.IPSet {
+	return modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
+		for addr := range asked {
+			b.Add(addr)
+		}
+	})
+}
+
 // keepCheckedBlocks drops the addresses beyond [bounded.CheckedBlocks], because each block costs a request. It
 // returns an error if it has dropped any.
 func (asked staticAddresses) keepCheckedBlocks() error {
@@ -165,11 +174,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	if err := asked.keepCheckedBlocks(); err != nil {
 		v.warnings = []string{fmt.Sprintf("%s: only the lowest addresses are checked, because %v", selection.AddressesAnnotation, err)}
 	}
-	holders, err := h.reader.findHolders(ctx, modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
-		for addr := range asked {
-			b.Add(addr)
-		}
-	}), holder.PoolScope{})
+	holders, err := h.reader.findHolders(ctx, asked.set(), holder.PoolScope{})
 	if err != nil {
 		return verdict{}, err
 	}

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"go4.org/netipx"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -92,11 +91,7 @@ func (h *Handler) slipErrors(ctx context.Context, set *appsv1.StatefulSet, chang
 		asked[addr] = e.Interface
 	}
 	_ = asked.keepCheckedBlocks() // [Handler.validateStaticAddresses] warns about a longer list.
-	holders, err := h.reader.findHolders(ctx, modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
-		for addr := range asked {
-			b.Add(addr)
-		}
-	}), holder.PoolScope{})
+	holders, err := h.reader.findHolders(ctx, asked.set(), holder.PoolScope{})
 	if err != nil {
 		return nil, err
 	}
