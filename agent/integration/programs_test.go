@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -9,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -29,7 +27,7 @@ import (
 
 // program is an agent or a controller that runs until the test ends.
 type program struct {
-	log *lines
+	log *apitest.Log
 	// result ends the program, and returns what has ended it. The test then has to judge that.
 	result func() error
 	// end ends the program, and fails the test if it had ended by itself.
@@ -39,7 +37,7 @@ type program struct {
 // run starts a program. A test that fails shows the log.
 func (r *scene) run(name string, run func(context.Context, *slog.Logger) error) program {
 	ctx, cancel := context.WithCancel(r.Context())
-	p, ended := program{log: &lines{}}, make(chan error, 1)
+	p, ended := program{log: &apitest.Log{}}, make(chan error, 1)
 	go func() {
 		defer close(ended)
 		if err := run(ctx, slog.New(slog.NewTextHandler(p.log, nil))); ctx.Err() == nil {
@@ -54,28 +52,10 @@ func (r *scene) run(name string, run func(context.Context, *slog.Logger) error) 
 	}
 	r.Cleanup(func() {
 		if p.end(); r.Failed() {
-			r.Logf("log of %s:\n%s", name, &p.log.text)
+			r.Logf("log of %s:\n%s", name, p.log)
 		}
 	})
 	return p
-}
-
-// lines is a log that can be read while it is written.
-type lines struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lines) has(text string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), text)
 }
 
 // controllerOptions returns the options of a controller without a webhook.

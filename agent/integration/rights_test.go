@@ -52,7 +52,7 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	r.stateless(two, "unsurveyed")
 	r.usesAll()
 	for _, n := range []*sceneNode{one, two} {
-		if n.log.has("duty") {
+		if n.log.Has("duty") {
 			t.Errorf("the agent of node %s takes part in the election", n.object.Name)
 		}
 	}

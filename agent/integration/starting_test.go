@@ -44,7 +44,7 @@ func (r *scene) longInterface() {
 		nadv1.NetworkAttachmentAnnot: "lan@" + longInterface,
 		selection.PoolListAnnotation: fmt.Sprintf(`[{"interface":%q,"ipv4":[%q]}]`, longInterface, pool),
 	}, ofSet)
-	r.await("the agent has tried to place the address ahead", func() bool { return one.log.has("prepare ahead of ADD") })
+	r.await("the agent has tried to place the address ahead", func() bool { return one.log.Has("prepare ahead of ADD") })
 	r.ends(one, pod) // Multus refuses the name, so there is neither ADD nor DEL
 	r.gets(one, r.pod(one, r.victim, "web", nil), "eth0", pool)
 }

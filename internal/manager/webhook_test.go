@@ -1,7 +1,6 @@
 package manager
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,7 +9,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,24 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
-
-// lines is a log that can be read while it is written.
-type lines struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lines) has(text string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), text)
-}
 
 // TestWebhookIsServedByAControllerThatGoesOnWithoutIt starts a controller's webhook on
 // a port that is taken, and on one that is free.
@@ -62,8 +42,8 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	address := taken.Addr().String()
 
 	// begin starts the webhook and returns how to end it.
-	begin := func() (log *lines, end func()) {
-		log = &lines{}
+	begin := func() (log *apitest.Log, end func()) {
+		log = &apitest.Log{}
 		d := &daemon.Daemon{
 			Options: daemon.Options{NodeName: "worker-1", Namespace: namespace, History: filepath.Join(t.TempDir(), "history")},
 			Log:     slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewWorkQueues()),
@@ -85,7 +65,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	}
 	log, end := begin()
 	apitest.Eventually(t, func() string {
-		if !log.has("the webhook is not served on this node") {
+		if !log.Has("the webhook is not served on this node") {
 			return "nothing is said of a port that somebody else has"
 		}
 		return ""

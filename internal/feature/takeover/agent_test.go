@@ -1,7 +1,6 @@
 package takeover_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -10,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -29,24 +27,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
-
-// logs keeps what is logged.
-type logs struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *logs) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(line)
-}
-
-func (l *logs) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
 
 // users returns the pods of a pool's addresses in use.
 func users(t *testing.T, p *v2beta1.SpiderIPPool) map[string]string {
@@ -114,7 +94,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 		maps.Copy(wanted, before[p.Name])
 	}
 	equal(t, "", s.violations(t))
-	var logged logs
+	var logged apitest.Log
 	ctx, resign := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
