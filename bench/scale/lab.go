@@ -92,6 +92,9 @@ func (l *lab) furnish(ctx context.Context, agents int) error {
 			{Kind: rbacv1.ServiceAccountKind, Namespace: systemNamespace, Name: controllerAccount},
 		},
 	}, metav1.CreateOptions{})
+	if err == nil {
+		err = apitest.AwaitRights(ctx, l.server.Config())
+	}
 	if err != nil {
 		return fmt.Errorf("give the agents permissions: %w", err)
 	}

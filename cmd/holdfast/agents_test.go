@@ -101,6 +101,7 @@ func kubeconfigOfJob(t *testing.T, config *rest.Config) string {
 	if out, err := apply.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	apitest.Check(t, apitest.AwaitRights(t.Context(), config))
 	account := rest.ImpersonationConfig{UserName: "system:serviceaccount:" + release + ":holdfast-await-agents"}
 	if err := apitest.WriteKubeconfig(config, kubeconfig, "", account); err != nil {
 		t.Fatal(err)

@@ -111,6 +111,9 @@ func (c *helmCluster) runPod(ctx context.Context, pod *corev1.PodSpec) error {
 	if container.Name == "await-agents" { // The node runs no agent.
 		return nil
 	}
+	if err := apitest.AwaitRights(ctx, c.config); err != nil {
+		return err
+	}
 	kubeconfig := filepath.Join(c.dir, pod.ServiceAccountName)
 	account := rest.ImpersonationConfig{UserName: "system:serviceaccount:kube-system:" + pod.ServiceAccountName}
 	if err := apitest.WriteKubeconfig(c.config, kubeconfig, "", account); err != nil {

@@ -58,6 +58,7 @@ func newNode(t *testing.T) *node {
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		t.Fatal(err)
 	}
+	superuser := rest.CopyConfig(api)
 	api.Impersonate.UserName = "system:serviceaccount:kube-system:holdfast-multus-installer"
 	api.Impersonate.Extra = map[string][]string{
 		"authentication.kubernetes.io/node-name": {n.Node}, "authentication.kubernetes.io/node-uid": {"uid"},
@@ -65,6 +66,7 @@ func newNode(t *testing.T) *node {
 	// No kubelet runs the jobs for which Helm would wait.
 	n.helm(t, "install", "holdfast", "../../charts/holdfast", "--no-hooks", "--set", "spiderpoolAgent.webhookPort=0")
 	t.Cleanup(func() { n.uninstall(t) })
+	apitest.Check(t, apitest.AwaitRights(t.Context(), superuser))
 	return n
 }
 

@@ -77,6 +77,7 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	next := filepath.Join(t.TempDir(), "next")
 	c.run(t, "cp -r charts/holdfast "+next+"; sed -i 's/timeoutSeconds: 5/timeoutSeconds: 6/' "+next+"/templates/webhook.yaml")
 	c.run(t, "helm upgrade --disable-openapi-validation holdfast "+next+" --namespace kube-system --reuse-values")
+	apitest.Check(t, apitest.AwaitRights(t.Context(), c.apiConfig))
 	c.certificate(t)
 	c.definitions(t)
 	c.run(t, "kubectl get mutatingwebhookconfiguration,validatingwebhookconfiguration holdfast -o yaml | grep -c 'timeoutSeconds: 6' | grep -x 9")
@@ -189,6 +190,7 @@ func installChart(t *testing.T) *chart {
 		t.Fatal(err)
 	}
 	c.run(t, "helm install --disable-openapi-validation holdfast charts/holdfast --namespace kube-system")
+	apitest.Check(t, apitest.AwaitRights(t.Context(), c.apiConfig))
 	return c
 }
 

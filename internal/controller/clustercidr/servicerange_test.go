@@ -31,6 +31,7 @@ func TestServiceRangeIsFoundWithOnlyAnAPIServer(t *testing.T) {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	apitest.Check(t, apitest.AwaitRights(t.Context(), config))
 	config.Impersonate.UserName = "system:serviceaccount:kube-system:" + apitest.ControllerAccount
 	client := apitest.Must[*cluster.Client](t)(cluster.New(cluster.NewRESTConfig(config, "holdfast-test"), nil))
 	var running sync.WaitGroup

@@ -55,6 +55,7 @@ func grant(t testing.TB, config *rest.Config) {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("install the rights: %v: %s", err, out)
 	}
+	apitest.Check(t, apitest.AwaitRights(t.Context(), config))
 }
 
 func newSite(t *testing.T) *site {

@@ -210,13 +210,11 @@ func TestRunThatFailsHalfwaySaysWhatItHasChanged(t *testing.T) {
 		for role in half-read half-patch; do kubectl create clusterrolebinding $role --clusterrole $role --user half; done`)
 	config := rest.CopyConfig(s.config)
 	config.Impersonate.UserName = "half"
-	apitest.Eventually(t, func() string { // The API server takes a moment to see the roles.
-		var out strings.Builder
-		code, err := takeover.Run(t.Context(), takeover.Options{API: config}, &out)
-		if table := strings.Join(strings.Fields(out.String()), " "); err == nil || code != takeover.ExitReviewIncomplete ||
-			!strings.Contains(table, "done SpiderIPPool sts-pool") || !strings.Contains(table, "needed SpiderSubnets") {
-			return fmt.Sprintf("exit code %d, %v:\n%s", code, err, &out)
-		}
-		return ""
-	})
+	apitest.Check(t, apitest.AwaitRights(t.Context(), s.config))
+	var out strings.Builder
+	code, err := takeover.Run(t.Context(), takeover.Options{API: config}, &out)
+	if table := strings.Join(strings.Fields(out.String()), " "); err == nil || code != takeover.ExitReviewIncomplete ||
+		!strings.Contains(table, "done SpiderIPPool sts-pool") || !strings.Contains(table, "needed SpiderSubnets") {
+		t.Errorf("exit code %d, %v:\n%s", code, err, &out)
+	}
 }

@@ -27,6 +27,8 @@ import (
 type guarded struct {
 	handler http.Handler
 	kube    kubernetes.Interface
+	// superuser is the configuration of kube.
+	superuser *rest.Config
 	// reviews counts the requests to the API server.
 	reviews atomic.Int64
 	// past is how long ago the guard was made, by its clock.
@@ -91,6 +93,7 @@ func (g *guarded) allow(t *testing.T, name string) {
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
 		Subjects: []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "default", Name: name}},
 	}, metav1.CreateOptions{}))
+	apitest.Check(t, apitest.AwaitRights(t.Context(), g.superuser))
 }
 
 // TestAPIServer has the guard review with the right that the chart gives to agents.
@@ -98,6 +101,7 @@ func TestAPIServer(t *testing.T) {
 	config := apitest.Start(t)
 	client := apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfig(config))
 	const agent = "system:serviceaccount:kube-system:holdfast"
+	superuser := rest.CopyConfig(config)
 	config.Impersonate.UserName = agent
 	g := guard(t, config)
 	wants(t, g.get("10.0.0.1", "Bearer any"), http.StatusServiceUnavailable, "see the agent's log")
@@ -123,7 +127,7 @@ func TestAPIServer(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			g := guard(t, config)
-			g.kube = client
+			g.kube, g.superuser = client, superuser
 			test.run(t, g)
 		})
 	}

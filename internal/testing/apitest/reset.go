@@ -94,6 +94,9 @@ func (r *reusable) reset(ctx context.Context) error {
 	if err == nil && touches("validatingadmissionpolic", "mutatingadmissionpolic", "validatingwebhook", "mutatingwebhook") {
 		err = awaitPolicies(ctx, r.kube)
 	}
+	if err == nil && touches("roles/", "rolebindings/", "clusterroles/", "clusterrolebindings/") {
+		err = AwaitRights(ctx, r.config)
+	}
 	// A further pass removes the probes, and what a request of the last test has written late.
 	for pass := 0; err == nil && len(changed) > 0; pass++ {
 		if pass == maxPasses {

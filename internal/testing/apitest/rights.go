@@ -29,6 +29,9 @@ func Grant(t testing.TB, config *rest.Config, values string) {
 		t.Fatal(err)
 	}
 	pipe(t, RenderRights(t, values), "kubectl", "--kubeconfig", kubeconfig, "apply", "-f", "-")
+	if err := AwaitRights(t.Context(), config); err != nil {
+		t.Fatal(err)
+	}
 	if err := awaitPolicies(t.Context(), Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))); err != nil {
 		t.Fatal(err)
 	}

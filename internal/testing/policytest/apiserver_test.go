@@ -82,6 +82,7 @@ func newServer(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	apitest.Check(t, apitest.AwaitRights(t.Context(), s.config))
 	s.install(t, s.kube.AdmissionregistrationV1().RESTClient())
 	return s
 }

@@ -22,7 +22,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -373,7 +372,7 @@ func TestWhyFailsByTheWebhooksWarningIfPoolsAreHidden(t *testing.T) {
 	c.apply(poolDocument("lan", 1, 1, 9, "") + "\n---\n" + definitionDocument("lan", `, "default_ipv4_ippool": ["lan"]`, ""))
 	c.must(c.kubectl("create", "role", "developer", "--verb=get,list,create,patch", "--resource=pods,events,statefulsets,spiderendpoints"))
 	c.must(c.kubectl("create", "rolebinding", "developer", "--role=developer", "--user=developer"))
-	c.must(apitest.WriteKubeconfig(c.config, c.path, c.namespace, rest.ImpersonationConfig{UserName: "developer"}))
+	c.become("developer")
 	why := func(addr string) (int, string) {
 		code, out, errOut := c.pipe(kindDocument("StatefulSet", inNetworks("lan")+", holdfast.dev/addresses: "+addr), "why", "-f", "-")
 		return code, strings.Join(strings.Fields(out+errOut), " ")

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -374,10 +375,8 @@ func TestRenumberMarksOnlyWhatWasNamedAndAllOrNothing(t *testing.T) {
 	for _, role := range []string{"marks-read", "marks-patch"} {
 		c.must(c.kubectl("create", "clusterrolebinding", role, "--clusterrole", role, "--user=marks"))
 	}
-	c.await("the user may renumber in the first pool", func() bool {
-		code, _, _ := c.run("renumber", "first-0", "--as=marks", "--dry-run")
-		return code == 0
-	})
+	c.must(apitest.AwaitRights(c.Context(), c.config))
+	c.ok("renumber", "first-0", "--as=marks", "--dry-run")
 	c.says("renumber first-0 second-0 --as=marks", 1, "pool renumber-second, which cannot be changed")
 	c.says("renumber first-0 --cancel", 0, "No request is pending")
 }

@@ -28,8 +28,15 @@ func (c *cluster) viewer() {
 		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: "User", Name: "viewer"}},
 	}, metav1.CreateOptions{})
 	c.must(err)
-	path := filepath.Join(c.TempDir(), "viewer")
-	c.must(apitest.WriteKubeconfig(c.config, path, c.namespace, rest.ImpersonationConfig{UserName: "viewer"}))
+	c.become("viewer")
+}
+
+// become runs all further commands of the plugin as a user, with the rights that are stored now.
+func (c *cluster) become(user string) {
+	c.Helper()
+	c.must(apitest.AwaitRights(c.Context(), c.config))
+	path := filepath.Join(c.TempDir(), user)
+	c.must(apitest.WriteKubeconfig(c.config, path, c.namespace, rest.ImpersonationConfig{UserName: user}))
 	c.Setenv("KUBECONFIG", path)
 }
 

@@ -16,7 +16,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
@@ -102,8 +101,7 @@ func (c *cluster) reader() {
 		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: "User", Name: meta.Name}},
 	}, metav1.CreateOptions{})
 	c.must(err)
-	c.must(apitest.WriteKubeconfig(c.config, c.path, c.namespace, rest.ImpersonationConfig{UserName: meta.Name}))
-	c.await("the role to take effect", func() bool { code, _, _ := c.run("show", "pools"); return code == 0 })
+	c.become(meta.Name)
 }
 
 func TestWhyReadsDirectoriesListsAndURLsTogether(t *testing.T) {
@@ -196,26 +194,6 @@ func TestWhyReplacesStoredObjectsAndCountsRunningPodsOnce(t *testing.T) {
 	}
 }
 
-// readerOfEverything runs all further commands as a user who may read all objects, and write none.
-func (c *cluster) readerOfEverything() {
-	c.Helper()
-	name := metav1.ObjectMeta{Name: "read-" + c.namespace}
-	_, err := c.kube.RbacV1().ClusterRoles().Create(c.Context(), &rbacv1.ClusterRole{
-		ObjectMeta: name, Rules: []rbacv1.PolicyRule{{APIGroups: []string{"*"}, Resources: []string{"*"}, Verbs: []string{"get", "list"}}},
-	}, metav1.CreateOptions{})
-	c.must(err)
-	_, err = c.kube.RbacV1().ClusterRoleBindings().Create(c.Context(), &rbacv1.ClusterRoleBinding{
-		ObjectMeta: name, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name.Name},
-		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: "User", Name: "viewer"}},
-	}, metav1.CreateOptions{})
-	c.must(err)
-	c.viewer()
-	c.await("the rights apply", func() bool {
-		_, _, errOut := c.run("free", "absent")
-		return !strings.Contains(errOut, "you may not")
-	})
-}
-
 func TestWhyNamesWhatTheAPIServerWouldRefuse(t *testing.T) {
 	c := newCluster(t, "refused")
 	c.pool("refused", v2beta1.IPPoolSpec{Subnet: "10.158.5.0/24", IPs: v2beta1.Ranges{"10.158.5.1-10.158.5.9"}})
@@ -245,7 +223,7 @@ func TestWhyNamesWhatTheAPIServerWouldRefuse(t *testing.T) {
 	}
 	check()
 	c.judges(changed(", image: none", ""), 1, "containers[0].image: Required")
-	c.readerOfEverything()
+	c.reader()
 	check()
 	c.judges([]string{web}, 0, "can be used", "note: the API server has not fully checked Deployment web: a dry run needs the right")
 }
