@@ -36,7 +36,7 @@ func TestNewestKubernetesAndHelmBesideFlannelAndAnEarlierIstio(t *testing.T) {
 		step{"a pod that started without the SpiderCoordinator gets its routes", (*site).startPodWithoutCoordinator},
 		step{"a node that stops forwarding is named", (*site).stopForwarding},
 		step{"a pod keeps its routes when host-local is replaced", (*site).replaceHostLocal},
-		step{"CloudNativePG's pods keep their addresses", func(s *site) { s.runPostgres(newestHelm) }},
+		step{"CloudNativePG's pods get and keep chosen addresses", func(s *site) { s.runPostgres(newestHelm) }},
 		step{"Helm uninstalls", func(s *site) { s.uninstall(newestHelm) }},
 		step{"Flux installs", (*site).installByFlux},
 		step{"Flux upgrades", (*site).upgradeByFlux},

@@ -69,11 +69,11 @@ spec:
     # Kubernetes' own controllers update workloads too, and log each warning.
     - name: no-controller
       expression: "!has(request.userInfo.groups) || !('system:serviceaccounts:kube-system' in request.userInfo.groups)"
-    # These objects have the annotations of their owner, which got the warning.
+    # These objects have the annotations of their owner. It got the warning, or is an operator's and copies them to all.
     - name: no-copy
       expression: >-
         !has(object.metadata.ownerReferences) ||
-        !(request.kind.kind in {{ concat (list "Pod" "ReplicaSet" "VirtualMachineInstance") $definitions | toJson }})
+        request.kind.kind.startsWith('Spider') || request.kind.kind in ['Namespace', 'Node']
   variables:
     - name: places
       expression: {{ toJson $places | quote }}
@@ -177,7 +177,8 @@ spec:
       messageExpression: "variables.mistakes[{{ . }}]"
     {{- end }}
     - expression: >-
-        !('holdfast.dev/keep-address' in variables.ofPod) || variables.kind in ['StatefulSet', 'Pod', 'VirtualMachine']
+        !('holdfast.dev/keep-address' in variables.ofPod) || variables.kind in ['StatefulSet', 'Pod', 'VirtualMachine'] ||
+        variables.kind.endsWith('Job') && 'holdfast.dev/addresses' in variables.ofPod || 'helm.sh/hook' in variables.own
       messageExpression: >-
         'annotation holdfast.dev/keep-address has no effect on the pods of a ' + request.kind.kind +
         ': their names are generated, and no other pod gets them'

@@ -154,6 +154,10 @@ func TestMistakenAnnotationIsAWarning(t *testing.T) {
 		s.expectWarnings(t, []warningCase{
 			{annotated("VirtualMachineInstance", "holdfast.dev/address: a", ""), "Did you mean holdfast.dev/addresses?"},
 			{annotated("Pod", "holdfast.dev/static-ip: a", ""), "on pods: known are holdfast.dev/addresses, holdfast.dev/keep-address, holdfast.dev/node-affinity"},
+			{annotated("Service", "holdfast.dev/addresses: a", "").with("name: a,", "name: a, ownerReferences: [{apiVersion: v1, kind: A, name: a, uid: a}],"), ""},
+			{annotated("Deployment", "", "holdfast.dev/keep-address: 'true'").with("name: a,", "name: a, ownerReferences: [{apiVersion: v1, kind: A, name: a, uid: a}],"), ""},
+			{annotated("Job", "helm.sh/hook: pre-install", "holdfast.dev/keep-address: 'true'"), ""},
+			{annotated("Job", "", "holdfast.dev/keep-address: 'true', holdfast.dev/addresses: a"), ""},
 			{annotated("Pod", "holdfast.dev/address: a", "").with("name: a,", "name: a, ownerReferences: [{apiVersion: v1, kind: A, name: a, uid: a}],"), ""},
 		}...)
 		if got := s.warningsOf(t, annotated("StatefulSet", "holdfast.dev/adress-retention: a", "holdfast.dev/address: a, k8s.v1.cni.cncf.io/network: a")); len(got) != 3 {

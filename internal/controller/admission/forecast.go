@@ -100,6 +100,9 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		return nil, nil
 	}
 	if stored, isPod := was.(*corev1.Pod); isPod && !cluster.AwaitsAddress(stored) {
+		if asksForSameAddresses(pod, stored) { // An operator extends the list of all its pods for a further one.
+			pod.Annotations[selection.AddressesAnnotation] = stored.Annotations[selection.AddressesAnnotation]
+		}
 		if key := forecast.ChangedAnnotation(pod.Annotations, stored.Annotations); key != "" && !cluster.HasTerminalPhase(stored) {
 			return []forecast.Finding{forecast.AnnotatedLate(stored, key)}, nil
 		}
@@ -126,9 +129,16 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 		found = facts.JudgeWorkload(ctx, w)
 	}
 	if isUpdate {
-		found = append(found, w.JudgeLostAddresses(former.Template.Annotations)...)
+		found = append(found, facts.JudgeLostAddresses(w, former.Template.Annotations)...)
 	}
 	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeMACsOfOthers(ctx, w, facts)), nil
+}
+
+// asksForSameAddresses reports whether two versions of a pod have lists of static addresses with the same ones for it.
+func asksForSameAddresses(is, was *corev1.Pod) bool {
+	asks, err := staticAddressesOfPod(is)
+	asked, _ := staticAddressesOfPod(was) // An invalid annotation names nothing.
+	return err == nil && is.Annotations[selection.AddressesAnnotation] != "" && maps.Equal(asks, asked)
 }
 
 // certainNodes returns the nodes of a DaemonSet, or the node that a pod names. It returns nil if the scheduler chooses, and

@@ -24,6 +24,9 @@ const enoughFindings = 16
 // ended, it judges no further pod.
 func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 	found, first := f.judgePod(w.Pods[0])
+	if !w.IsHelper {
+		found.add(judgeListsOfInstances(first)...)
+	}
 	last := first
 	for _, pod := range w.Pods[1:] {
 		var more findings

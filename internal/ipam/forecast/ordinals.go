@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 )
@@ -46,17 +48,33 @@ func (f *Facts) ListEntries(pod *selection.Pod) map[netip.Addr]Entry {
 
 // JudgeLostAddresses finds the static addresses that an edit takes from the running pod of a workload without ordinals.
 // former has the annotations of its template before the edit.
-func (w *Workload) JudgeLostAddresses(former map[string]string) []Finding {
-	had, _ := selection.ParseAddressesAnnotation(former) // An invalid annotation names nothing.
-	has, err := selection.ParseAddressesAnnotation(w.Pods[0].Annotations)
+func (f *Facts) JudgeLostAddresses(w *Workload, former map[string]string) []Finding {
+	if w.HasNamedPods() || w.Replicas == 0 || strings.HasSuffix(w.Kind, "Job") || former[selection.AddressesAnnotation] == "" {
+		return nil
+	}
+	before := *w.Pods[0]
+	before.Annotations = former
+	had, _ := f.annotatedAddresses(&before) // An invalid annotation names nothing.
+	has, err := f.annotatedAddresses(w.Pods[0])
 	var lost []string
-	for addr := range sets.New(had...).Delete(has...) {
+	for addr := range had.Difference(has) {
 		lost = append(lost, addr.String())
 	}
-	if err != nil || len(lost) == 0 || w.HasNamedPods() || w.Replicas == 0 || strings.HasSuffix(w.Kind, "Job") {
+	if err != nil || len(lost) == 0 {
 		return nil
 	}
 	const shown = 5
 	slices.Sort(lost)
 	return []Finding{{Reason: AddressLost, Cause: fmt.Sprintf("%s loses %s with its next pod", w, holder.JoinFirstNames(lost, shown))}}
+}
+
+// annotatedAddresses returns the addresses of [selection.AddressesAnnotation] that a pod without an ordinal asks for.
+func (f *Facts) annotatedAddresses(stored *corev1.Pod) (sets.Set[netip.Addr], error) {
+	listed, err := selection.ParseAddressesAnnotation(stored.Annotations)
+	own, pod := sets.New(listed...), selection.DecodePod(stored, f.Keeping)
+	names, _ := pod.Interfaces() // Multus rejects an invalid annotation.
+	for _, name := range names[:min(len(names), bounded.PlacedInterfaces)] {
+		own.Delete(f.Foresee(pod, name, nil).Selected.OfInstances...)
+	}
+	return own, err
 }

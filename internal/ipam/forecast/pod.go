@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // Annotations returns the keys of the annotations by which a pod asks for networks, addresses and routes.
@@ -28,8 +29,20 @@ func Annotations() []string {
 // JudgePod returns what is wrong with a new pod on any node, and however many addresses are free. What is unknown causes
 // no finding.
 func (f *Facts) JudgePod(pod *corev1.Pod) []Finding {
-	found, _ := f.judgePod(pod)
-	return found
+	found, served := f.judgePod(pod)
+	return append(found, judgeListsOfInstances(served)...)
+}
+
+// judgeListsOfInstances finds a pod that leaves the addresses of its annotation to pods with ordinals.
+func judgeListsOfInstances(served []*Interface) []Finding {
+	if !slices.ContainsFunc(served, func(i *Interface) bool { return len(i.Selected.OfInstances) > 0 }) {
+		return nil
+	}
+	return []Finding{{
+		Reason: NoEffect,
+		Cause:  "the addresses in annotation " + selection.AddressesAnnotation + " are for pods with ordinals, so this pod gets another one of its pools",
+		Cure:   "If they are meant for it, name one address and leave out " + identity.KeepAnnotation + ", or make a pool of these and name that",
+	}}
 }
 
 // judgePod also returns the interfaces that are known to get addresses from Holdfast.

@@ -105,6 +105,7 @@ func (s *PodSource) Workload(apiVersion, kind, namespace string, object metav1.O
 	w := &Workload{
 		Kind: kind, Namespace: namespace, Name: cmp.Or(object.GetName(), object.GetGenerateName()), Surges: s.surges, Revision: s.revision,
 		Replicas: int64(*cmp.Or(s.Replicas, new(int32(1)))), FirstOrdinal: int64(s.FirstOrdinal), Partition: int64(s.partition),
+		IsHelper: metav1.GetControllerOfNoCopy(object) != nil || object.GetAnnotations()["helm.sh/hook"] != "",
 	}
 	if pod, isPod := object.(*corev1.Pod); isPod {
 		w.Pods = []*corev1.Pod{pod.DeepCopy()}

@@ -36,6 +36,8 @@ type Workload struct {
 	Revision  string
 	// MayKeepOtherAddresses is set if the pods may have kept addresses of other pools than they name.
 	MayKeepOtherAddresses bool
+	// IsHelper is set for an object that an operator owns, and for a hook of Helm. It may have annotations for other pods.
+	IsHelper bool
 	// Grows is set if an update raises Replicas.
 	Grows bool
 	// Nodes lists the nodes that are certain to get one of the pods.

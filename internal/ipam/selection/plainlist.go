@@ -70,11 +70,7 @@ func (in *Input) shareOfPlainList(source string, list []netip.Addr) (share []net
 	if err != nil {
 		return nil, err
 	}
-	var b netipx.IPSetBuilder
-	for _, addr := range list {
-		b.Add(addr)
-	}
-	listed, _ := b.IPSet()
+	listed := setOf(list)
 	own := reachOf(pools, listed)
 	others := slices.DeleteFunc(interfaces, func(name string) bool {
 		return name == in.Interface || name == firstInterface && !in.namesFirstNetwork()

@@ -66,8 +66,10 @@ func MayHave(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Addr)
 }
 
 // Narrow returns those of a pool's addresses that [MayHave] allows as new ones. The pool is selected for the
-// interface, and assignable has its addresses for the node, without reserved ones and those of [Routers].
+// interface, and assignable has its addresses for the node, without reserved ones and those of [Routers]. The
+// result also lacks [SelectedPools.OfInstances].
 func Narrow(in *Input, pool *v2beta1.SpiderIPPool, assignable *netipx.IPSet) *netipx.IPSet {
+	assignable = without(assignable, in.addressesOfInstances())
 	subnet, gateway, hasRanges := in.subnetToCompare(pool)
 	if !hasRanges && len(in.Renumbering.Refused) == 0 {
 		return assignable

@@ -106,6 +106,8 @@ type SelectedPools struct {
 	// version with a static address, the interface gets no other address, and every selected pool contains
 	// that address.
 	Chosen []StaticAddress
+	// OfInstances lists the addresses that the pod's annotation has for other pods. The interface gets none of them.
+	OfInstances []netip.Addr
 	// CleanGateway is set if the interface gets no default route.
 	CleanGateway bool
 	// Routes lists all routes that the pod requests. Each route belongs to the first interface whose subnet
@@ -187,12 +189,16 @@ func (in *Input) selectPools() (SelectedPools, error) {
 		return SelectedPools{}, err
 	}
 	named, err := in.findPoolNames()
-	needsNoName := errors.Is(err, ErrNoPoolNamed) && len(choices) > 0 // A static address determines its own pool.
+	isUnnamed, ofInstances := errors.Is(err, ErrNoPoolNamed), in.addressesOfInstances()
+	if len(ofInstances) > 0 && (isUnnamed || named.areDefaults) {
+		named = in.withPoolsOfInstances(named, ofInstances)
+	}
+	needsNoName := isUnnamed && (len(choices) > 0 || !named.isEmpty()) // A static address determines its own pool.
 	if err != nil && !needsNoName {
 		return SelectedPools{}, err
 	}
 	named = in.applyPoolOverrides(named)
-	s := SelectedPools{Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults}
+	s := SelectedPools{Chosen: choices, OfInstances: ofInstances, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults}
 	position, isKnown := in.interfaceIndex()
 	s.Last = isKnown && in.Decoded.secondaryNetworks.err == nil && position >= len(in.Decoded.secondaryNetworks.value)
 	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
@@ -331,7 +337,7 @@ func (in *Input) filterNamedPools(s *SelectedPools, version int64, named []strin
 		if err := in.checkLabelsFor(pool); err != nil { // The next pool may be the wrong one for the pod.
 			return nil, limitError("the pod's metadata, which pool "+pool.Name+" selects by", err)
 		}
-		if reason := in.poolRefusalReason(pool, version); reason != "" {
+		if reason := cmp.Or(in.poolRefusalReason(pool, version), onlyForInstancesReason(pool, s.OfInstances)); reason != "" {
 			refused = append(refused, PoolRefusal{Pool: pool.Name, Reason: reason})
 		} else {
 			fitting = append(fitting, pool)

@@ -20,7 +20,7 @@ import (
 // AddressesAnnotation is the pod annotation that sets static addresses for its interfaces:
 // {"eth0":["10.6.0.11"],"net1":["10.7.0.11","fd07::11"]}, or a plain list (plainlist.go). The pods of a
 // StatefulSet, and of other owners whose pods have ordinals, get the addresses in order: the pod with ordinal 0
-// gets the first address of each interface and IP version, and so on.
+// gets the first address of each interface and IP version, and so on. Other pods leave such a list alone (instances.go).
 const AddressesAnnotation = "holdfast.dev/addresses"
 
 const exampleAddresses = `{"eth0":["10.6.0.11"]}`
@@ -69,13 +69,13 @@ func (in *Input) Choices() ([]StaticAddress, error) {
 	return all, nil
 }
 
-func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
+// listedAddresses returns the addresses that [AddressesAnnotation] has for the interface, for all ordinals.
+func (in *Input) listedAddresses() (own []netip.Addr, err error) {
 	from := describePodAnnotation(AddressesAnnotation)
 	byInterface, err := in.Decoded.staticAddresses.value, in.Decoded.staticAddresses.err
 	if err != nil || byInterface == nil {
 		return nil, err
 	}
-	var own []netip.Addr
 	interfaces, unknown := in.Decoded.Interfaces()
 	checksNames := unknown == nil && !in.Decoded.mayHaveOutdatedAnnotations()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
@@ -92,6 +92,15 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 			own = append(own, byInterface[name]...)
 		}
 	}
+	return own, nil
+}
+
+func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
+	own, err := in.listedAddresses()
+	if err != nil || len(own) == 0 || in.Decoded.leavesToInstances(own) {
+		return nil, err
+	}
+	from := describePodAnnotation(AddressesAnnotation)
 	var choices []StaticAddress
 	for _, version := range []int64{4, 6} {
 		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return IPVersionOf(a) != version })
@@ -184,7 +193,7 @@ func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, rea
 	case usesOrdinal:
 		return list[ordinal], ""
 	case len(list) > 1:
-		return netip.Addr{}, "only pods whose names end with an ordinal have an order, as those of a StatefulSet do: name one address, or make a pool of these and name that"
+		return netip.Addr{}, "only pods with an owner and an ordinal have an order, as those of a StatefulSet do: name one address, or make a pool of these and name that"
 	}
 	return list[0], ""
 }

@@ -55,7 +55,7 @@ func TestAddressIsChosenInEachPlaceThatPeopleUse(t *testing.T) {
 		"an interface that is not got": {ifname: "eth0", key: AddressesAnnotation, value: `{"net1":["10.6.5.7"]}`, want: `it names interface "net1", and the pod gets eth0`},
 		"an address twice":             {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":["10.6.5.7","10.6.5.7"]}`, want: `it names 10.6.5.7 twice`},
 		"nothing":                      {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":[]}`, want: `it names no address: want {"eth0"`},
-		"several for a single pod":     {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":["10.6.5.7","10.6.5.8"]}`, want: `only pods whose names end with an ordinal have an order`},
+		"several for a single pod":     {ifname: "eth0", key: AddressesAnnotation, value: `{"eth0":["10.6.5.7","10.6.5.8"]}`, want: `only pods with an owner and an ordinal have an order`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := newInput(t, pool4("five", withRange("10.6.5.1-10.6.5.9")), pool4("default", isDefault, withRange("10.6.9.1-10.6.9.9")))
@@ -83,14 +83,13 @@ func TestStatefulSetPodsGetTheirAddressesInOrder(t *testing.T) {
 
 func TestOperatorsPodsGetTheirAddressesInOrder(t *testing.T) {
 	in := newInput(t, pool4("five", withRange("10.6.5.1-10.6.5.9")))
-	for _, test := range []struct{ pod, kind, generateName, static, want string }{
-		{"pg-1", "Cluster", "", `{"eth0":["10.6.5.9","10.6.5.3"]}`, "10.6.5.3 of"},
-		{"pg-1", "Cluster", "", `{"eth0":["10.6.5.9"]}`, "10.6.5.9 of"}, // each pod has an annotation of its own
-		{"pg-1", "StatefulSet", "pg-", `{"eth0":["10.6.5.9"]}`, "ordinal 1 needs number 2"},
-		{"web-5d4f-24567", "ReplicaSet", "web-5d4f-", `{"eth0":["10.6.5.9","10.6.5.3"]}`, "only pods whose names end with an ordinal"},
+	for _, test := range []struct{ pod, kind, static, want string }{
+		{"pg-1", "Cluster", `{"eth0":["10.6.5.9","10.6.5.3"]}`, "10.6.5.3 of"},
+		{"pg-1", "Cluster", `{"eth0":["10.6.5.9"]}`, "10.6.5.9 of"}, // each pod has an annotation of its own
+		{"pg-1", "StatefulSet", `{"eth0":["10.6.5.9"]}`, "ordinal 1 needs number 2"},
 	} {
 		ofSet(in.Pod, test.pod)
-		in.Pod.OwnerReferences[0].Kind, in.Pod.GenerateName = test.kind, test.generateName
+		in.Pod.OwnerReferences[0].Kind = test.kind
 		in.Pod.Annotations[AddressesAnnotation] = test.static
 		if got := selected(in); !strings.Contains(got, test.want) {
 			t.Errorf("%s of a %s asks for %s: got %s\nwant %s", test.pod, test.kind, test.static, got, test.want)

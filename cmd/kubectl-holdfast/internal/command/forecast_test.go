@@ -509,3 +509,36 @@ func TestWhyPromisesNoReplicaAnAddressOfAPoolWithoutAny(t *testing.T) {
 		t.Error(printed)
 	}
 }
+
+func TestObjectsThatAnOperatorGivesItsAnnotationsGetNoAdvice(t *testing.T) {
+	c := newCluster(t, "operated")
+	c.startWebhook(daemon.DefaultConfig())
+	c.apply(poolDocument("lan", 1, 1, 4, "") + "\n---\n" + definitionDocument("lan", "", ""))
+	n := c.node("operated-a")
+	n.awaitPoolCache()
+	inherited := func(list string) string {
+		return "v1.multus-cni.io/default-network: operated/lan, holdfast.dev/keep-address: 'true', holdfast.dev/addresses: '" + list + "'"
+	}
+	const short, long = "10.158.1.1, 10.158.1.2", "10.158.1.1, 10.158.1.2, 10.158.1.3"
+	const owner = "ownerReferences: [{apiVersion: postgresql.cnpg.io/v1, kind: Cluster, name: pg, uid: pg, controller: true}]"
+	owned := func(kind, list string) string {
+		return strings.Replace(kindDocument(kind, inherited(list)), "metadata: {name: app}", "metadata: {name: app, "+owner+"}", 1)
+	}
+	for _, kind := range []string{"Job", "CronJob", "Deployment", "DaemonSet"} {
+		c.warns("an operator's "+kind, owned(kind, short), "")
+	}
+	hook := strings.Replace(kindDocument("Job", inherited(short)), "metadata: {name: app}", "metadata: {name: app, annotations: {helm.sh/hook: pre-install}}", 1)
+	c.warns("a hook", hook, "")
+	c.warns("a Job that a person has written", kindDocument("Job", inherited(short)), "are for pods with ordinals, so this pod gets another one")
+	c.apply(owned("Deployment", short))
+	c.warns("the pooler's list changes", owned("Deployment", "10.158.1.3, 10.158.1.2"), "")
+
+	instance := c.podOf("Cluster", "pg", "pg-1", "", n.name, inherited(short))
+	c.runs(instance.Name, n.add(instance))
+	c.warns("the list of a running instance grows", "", "", "annotate", "pod", "pg-1", "--overwrite", "holdfast.dev/addresses="+long)
+	c.warns("its own entry changes", "", "pod pg-1 runs already", "annotate", "pod", "pg-1", "--overwrite", "holdfast.dev/addresses=10.158.1.1, 10.158.1.3")
+	if got := n.add(c.podOf("Job", "pg-2-join", "pg-2-join-x7k2p", "", n.name, inherited(long))); got != "10.158.1.4" {
+		t.Errorf("the Job has %s, and only 10.158.1.4 is no instance's", got)
+	}
+	c.says("why pg-2-join-x7k2p", 0, "are for pods with ordinals")
+}
