@@ -94,7 +94,7 @@ func (s *assignmentOutcome) podWarnings(rules identity.AddressKeepingRules, pool
 	if unknown := selection.UnknownKeyWarnings(s.pod.Annotations); len(unknown) > 0 {
 		all = append(all, warning("UnknownKey", strings.Join(unknown, "; ")))
 	}
-	if reason := rules.WhyKeepAnnotationIsIgnored(s.pod); reason != "" {
+	if reason := rules.WhyKeepAnnotationIsIgnored(s.pod); reason != "" && len(s.selected.OfInstances) == 0 {
 		all = append(all, warning("AddressNotKept", "annotation "+identity.KeepAnnotation+" has no effect: "+reason))
 	}
 	return all
