@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -99,10 +101,25 @@ func (a *Agent) explainTakenAddress(ctx context.Context, d *agentapi.Decision, e
 			has = "; pod " + holder + " has it"
 		}
 	}
-	if f, isOwnPredecessor := forecast.JudgeHolder(pod, holder); isOwnPredecessor {
+	if f, isOwnPredecessor := forecast.JudgeHolder(pod, a.fetchSibling(ctx, pod, holder)); isOwnPredecessor {
 		text = "; " + f.Error()
 	}
 	return fmt.Errorf("%w%s%s%s%s", err, has, text, selection.AdviceForAddressOfOtherMachine(pinned, pod.Object), selection.RenumberAdvice(pod.Object.Namespace, pinned, taken.Addr))
+}
+
+// fetchSibling returns the pod with the key namespace/name if it may be of the same Deployment as pod, or else nil.
+func (a *Agent) fetchSibling(ctx context.Context, pod *selection.Pod, key string) *corev1.Pod {
+	name, isInNamespace := strings.CutPrefix(key, pod.Object.Namespace+"/")
+	if !isInNamespace || pod.OwnerKind != "Deployment" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), addressHolderLookupTimeout)
+	defer cancel()
+	sibling, err := a.Kube.Pods(pod.Object.Namespace).Get(ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return nil
+	}
+	return sibling
 }
 
 // fetchPodUsingAddress returns the pod that holds an address according to the status of the pools, or "".

@@ -138,13 +138,15 @@ func rollingUpdate(kind, name string) Finding {
 	return Finding{Reason: UpdateHangs, Cause: fmt.Sprintf("a rolling update of %s %s ends the old pod only when the new one runs", kind, name), Cure: cure}
 }
 
-// JudgeHolder finds a rolling update that waits for itself. holder is the namespace/name of the pod that has the static
-// address that a new pod asks for. It is of the same Deployment if its name differs only in template hash and suffix.
-func JudgeHolder(pod *selection.Pod, holder string) (f Finding, isOwnPredecessor bool) {
-	own := pod.Object.Namespace + "/"
-	suffix, ok := strings.CutPrefix(holder, own+pod.OwnerName+"-")
-	hasSameTemplate := pod.Object.GenerateName != "" && strings.HasPrefix(holder, own+pod.Object.GenerateName)
-	return rollingUpdate(pod.OwnerKind, pod.OwnerName), pod.OwnerKind == "Deployment" && ok && strings.Count(suffix, "-") == 1 && !hasSameTemplate
+// JudgeHolder finds a rolling update that waits for itself. holder is the pod that has the static address that a new pod asks
+// for, or nil. With any strategy that can finish, the pod of the former template is gone or being deleted by now.
+func JudgeHolder(pod *selection.Pod, holder *corev1.Pod) (f Finding, isOwnPredecessor bool) {
+	if holder == nil || holder.Namespace != pod.Object.Namespace || !cluster.WouldRecreateSandbox(holder) {
+		return f, false
+	}
+	kind, name := identity.TopOwner(holder)
+	hasOtherTemplate := holder.Labels[appsv1.DefaultDeploymentUniqueLabelKey] != pod.Object.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
+	return rollingUpdate(kind, name), kind == "Deployment" && kind == pod.OwnerKind && name == pod.OwnerName && hasOtherTemplate
 }
 
 // CureForFullPools says how a pod whose pools are exhausted gets an address.

@@ -166,7 +166,7 @@ func (r *Reader) checkAvailability(ctx context.Context, c *why.PoolChoiceInputs,
 	if !iface.MayNeedAddresses() {
 		return nil
 	}
-	holders := map[netip.Addr]string{}
+	holders := map[netip.Addr]why.Holder{}
 	for _, addr := range iface.Asks {
 		found, err := r.RecordsOfAddress(ctx, addr, iface.Namespace)
 		if err != nil {
@@ -174,7 +174,10 @@ func (r *Reader) checkAvailability(ctx context.Context, c *why.PoolChoiceInputs,
 		}
 		a := found.DescribeAddresses(addr)[0]
 		isOwn := a.Namespace == iface.Namespace && a.Pod == iface.Pod
-		if holder := describeHolder(&a); holder != "" && !isOwn {
+		if holder := (why.Holder{Text: describeHolder(&a)}); holder.Text != "" && !isOwn {
+			if pod, err := r.GetPod(ctx, a.Namespace, a.Pod); err == nil {
+				holder.Pod = pod
+			}
 			holders[addr] = holder
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/nodeinfo"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/refusal"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
@@ -53,21 +55,27 @@ func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
 	return slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address == addr })
 }
 
+// Holder says who has an address. Pod is nil unless that is a pod which could be read.
+type Holder struct {
+	Text string
+	Pod  *corev1.Pod
+}
+
 // SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
 // address now. That happens if a static address that it requests is taken, or if all its pools of one IP
 // version are exhausted. The map holders describes who has each taken address. Record the interface's current
 // addresses first: they may be all that it needs.
-func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsByName, holders map[netip.Addr]string) {
+func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsByName, holders map[netip.Addr]Holder) {
 	if !a.MayNeedAddresses() {
 		return
 	}
 	for _, addr := range a.Asks {
 		if holder, taken := holders[addr]; taken && a.needsAddress(selection.IPVersionOf(addr)) {
 			cure := "choose another address, or wait until it is free"
-			if f, isOwnPredecessor := forecast.JudgeHolder(a.input.Decoded, strings.TrimPrefix(holder, "pod ")); isOwnPredecessor {
+			if f, isOwnPredecessor := forecast.JudgeHolder(a.input.Decoded, holder.Pod); isOwnPredecessor {
 				cure = f.Error()
 			}
-			a.fail("%s is taken by %s: %s", addr, holder, cure)
+			a.fail("%s is taken by %s: %s", addr, holder.Text, cure)
 			return
 		}
 	}
