@@ -18,7 +18,7 @@ rules:
   # ordinal, of a node that is gone, or of a pool before its first use.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]

@@ -25,7 +25,8 @@ import (
 
 // DefaultCheckPeriod is how often the controller checks whether the pods that addresses are pinned to have
 // ended. A pin is removed only after two checks in a row have not found its pod with the address: the kubelet
-// needs that time to stop the containers of a force-deleted pod.
+// needs that time to stop the containers of a force-deleted pod. The pin of a pod that its kubelet reports as finished
+// goes at once (finished.go).
 const DefaultCheckPeriod = 30 * time.Second
 
 // Config holds the settings of the duty.
@@ -33,7 +34,8 @@ type Config struct{ CheckPeriod time.Duration }
 
 // Duty periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
 // request while there is no such pin.
-func (c Config) Duty(_ context.Context, t reconcile.Term) reconcile.Duty {
+func (c Config) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
+	finished := newFinishedPods(ctx, t)
 	missed := map[lease.Pin]bool{}
 	check := func(ctx context.Context) {
 		next, err := releasePinsOfEndedPods(ctx, t.Cluster, pinsThatMayExpire(t.Caches), missed, t.PoolOf, t.Log)
@@ -43,7 +45,10 @@ func (c Config) Duty(_ context.Context, t reconcile.Term) reconcile.Duty {
 			missed = next
 		}
 	}
-	return reconcile.Duty{Needs: []watch.Cache{t.Blocks}, Work: []reconcile.Loop{reconcile.Every(c.CheckPeriod, "pins", check)}}
+	return reconcile.Duty{
+		Needs: []watch.Cache{t.Blocks}, Begin: finished.begin,
+		Work: append(finished.queue.Workers(1, t.Log, finished.release), finished.follow, reconcile.Every(c.CheckPeriod, "pins", check)),
+	}
 }
 
 // pinsThatMayExpire returns the cached pins that last only as long as one pod. It also returns the pins for
@@ -129,13 +134,18 @@ func listPodsWhereManyPins(ctx context.Context, c *cluster.Client, pins []lease.
 
 // ReleaseUnusedInBlock removes the pins of a block whose pods no longer have the address, and returns the
 // removed pins. It reads the block first and then the pods, by quorum reads.
-func ReleaseUnusedInBlock(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
+func ReleaseUnusedInBlock(ctx context.Context, c *cluster.Client, prefix netip.Prefix) ([]lease.Pin, error) {
+	return releaseUnused(ctx, c, prefix, func(lease.Holder) bool { return true })
+}
+
+// releaseUnused is [ReleaseUnusedInBlock] for the pins of some holders.
+func releaseUnused(ctx context.Context, c *cluster.Client, prefix netip.Prefix, isMeant func(lease.Holder) bool) (released []lease.Pin, err error) {
 	var unknown error
 	err = cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 		released, unknown = nil, nil
 		for _, p := range slices.Clone(b.Pins) {
 			h := p.Holder()
-			if !h.EndsWithPod() && !h.EndsWithLease() {
+			if !h.EndsWithPod() && !h.EndsWithLease() || !isMeant(h) {
 				continue
 			}
 			_, has := b.LesseeOf(p.Addr) // A lessee removes its own pins and the pins of external hosts itself.
