@@ -49,18 +49,30 @@ func summarizePools(records *reader.AddressRecords, pools []view.Pool) []poolSum
 	return summaries
 }
 
-// showOverview answers `kubectl holdfast show`.
+// showOverview answers `kubectl holdfast show`. With -n, and for a user who may not read all namespaces, it is about one.
 func (s *cliSession) showOverview(ctx context.Context, r *reader.Reader) error {
 	found, err := r.RecordsOfAllPools(ctx)
 	if err != nil {
 		return err
 	}
-	waiting, unread := r.WaitingPods(ctx)
+	namespace, pools := "", found.Pools
+	if *s.flags.Namespace != "" || r.IsConfined(ctx) {
+		if namespace, err = s.selectedNamespace(); err != nil {
+			return err
+		}
+	}
+	if namespace != "" {
+		pools = r.PoolsOpenTo(ctx, namespace, pools)
+	}
+	if closed := len(found.Pools) - len(pools); closed > 0 {
+		found.Warnings = append(found.Warnings, fmt.Sprintf("pools that are closed to namespace %s are left out: -A adds these %d", namespace, closed))
+	}
+	waiting, unread := r.WaitingPods(ctx, namespace)
 	if unread != nil {
 		found.Warnings = append(found.Warnings, unread.Error())
 	}
 	defer s.printNotes(found.Warnings)
-	summaries := summarizePools(found, found.Pools)
+	summaries := summarizePools(found, pools)
 	if !s.printsTable() {
 		a := commandOutput{kind: "Overview", items: "pools", fields: map[string]any{"pools": summaries, "waitingPods": waiting, "missing": append([]string{}, found.Warnings...)}}
 		for _, pool := range summaries {
@@ -68,7 +80,7 @@ func (s *cliSession) showOverview(ctx context.Context, r *reader.Reader) error {
 		}
 		return s.printInOutputFormat(a)
 	}
-	if len(summaries) == 0 {
+	if len(found.Pools) == 0 {
 		s.errOut.Line("There are no SpiderIPPools.")
 	} else if err := s.printInOutputFormat(poolsTable(summaries)); err != nil {
 		return err
@@ -76,7 +88,7 @@ func (s *cliSession) showOverview(ctx context.Context, r *reader.Reader) error {
 	if s.noHeaders || unread != nil {
 		return nil
 	}
-	if len(summaries) > 0 {
+	if len(found.Pools) > 0 {
 		fmt.Fprintln(s.out)
 	}
 	if len(waiting) == 0 {

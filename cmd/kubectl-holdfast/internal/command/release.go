@@ -112,6 +112,8 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 		return releasePlan{}, errors.New("it is free already")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return releasePlan{}, fmt.Errorf("%s keeps it from pods", a.KeptBy)
+	case records.IsHidden(a.Namespace):
+		return releasePlan{}, fmt.Errorf("it belongs to namespace %s, which you may not read: ask its team", a.Namespace)
 	case isKeptByEndpoint && a.State.HasPod():
 		return releasePlan{}, fmt.Errorf("pod %s has it: delete the pod, and try again when it is gone", pod)
 	case a.Awaited:

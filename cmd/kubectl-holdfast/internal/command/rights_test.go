@@ -55,7 +55,8 @@ func TestViewerOfANamespaceSeesItsPodsAndLearnsWhatIsHidden(t *testing.T) {
 		{kept, "kept", "StatefulSet rights/web, ordinal 1"}, {"web-1", "kept", "StatefulSet rights/web, ordinal 1"},
 	} {
 		code, out, errOut := c.run("show", test.subject)
-		if code != 0 || !strings.Contains(out, test.state) || !strings.Contains(out, test.by) || !strings.Contains(errOut, "note: you may not read IPBlocks") {
+		if code != 0 || !strings.Contains(out, test.state) || !strings.Contains(out, test.by) || columns(strings.Split(out, "\n")[1])[1] != "rights" ||
+			!strings.Contains(errOut, "note: you may not read IPBlocks") {
 			t.Errorf("show %s: exit code %d, want %s by %s:\n%s%s", test.subject, code, test.state, test.by, out, errOut)
 		}
 	}

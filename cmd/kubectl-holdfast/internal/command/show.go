@@ -26,7 +26,8 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show [ADDRESS | CIDR | KIND/NAME | networks | subnets]",
 		Short: "Show all pools, or which pod has an address and what keeps it",
-		Long: "Without an argument, show each pool with its range and its use, and the pods that wait for their network.\n\n" +
+		Long: "Without an argument, show each pool with its range and its use, and the pods that wait for their network. With -n,\n" +
+			"show only what concerns that namespace.\n\n" +
 			"For an address, show which pod has it, since when, on which node and interface, what keeps it from other pods, and\n" +
 			"which pods had it before, as far as the agents remember them. For a CIDR, a pod, a workload, a pool or a node, show\n" +
 			"all of its addresses. On a terminal, a pool begins with a map, its free addresses and its parts. For a subnet, show its\n" +
@@ -63,7 +64,7 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	}
 	cmd.Flags().IntVar(&count, "count", 0, "show so many free addresses of a pool, and so many of its parts, whether a node has them or not")
 	s.addOutputFlags(cmd)
-	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces")
+	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces, or show the pools of all")
 	cmd.Flags().BoolVar(&withHistory, "history", true, "ask every agent for the last holders of an address")
 	return cmd
 }

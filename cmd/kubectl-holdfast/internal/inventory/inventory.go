@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/sets"
+
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/feature/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
@@ -95,6 +97,10 @@ type Records struct {
 	view.Cluster
 	// Conflicts is empty unless the reader has had a reason to look for them.
 	Conflicts []survey.Conflict
+	// Team is nil for a user who may read all namespaces.
+	Team *Team
+	// MayNotRelease has namespaces in which the user may not delete SpiderEndpoints.
+	MayNotRelease sets.Set[string]
 }
 
 // Renumbering lists the requests of `kubectl holdfast renumber`.
@@ -177,10 +183,14 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	case v.Blocks == nil:
 	case slices.Contains(v.SilentNodes, a.Node): // The sandbox of a deleted pod may still have the address.
 		a.KeptBy = "node " + a.Node + ", whose agent does not answer"
+	case a.Node != "" && !hasJournal && v.Team != nil && v.fillFromPoolStatus(&a):
 	case a.Node != "":
 		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", for its next pod"
 	default:
 		a.State = Free
+	}
+	if i := slices.IndexFunc(holders, func(e holder.Evidence) bool { return e.Pool != "" }); i >= 0 && v.Pools == nil {
+		a.Pools = []string{holders[i].Pool} // The user may not read pools, and the SpiderEndpoint names this one.
 	}
 	unused := a.State == Free || a.State == HeldByNode
 	if by := namesOfPoolsOffering(v.Reserved, addr); len(by) > 0 && unused {
@@ -270,6 +280,10 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 	a.Namespace, a.Pod = h.Namespace, h.Name
 	v.fillAddressOwner(a, h)
 	switch bearer, runs := v.findPodUsingPin(h); {
+	case v.IsHidden(h.Namespace) && h.EndsWithPod():
+		a.State = AssignedToPod
+	case v.IsHidden(h.Namespace):
+		a.State = KeptForOwnersNextPod
 	case v.Pods == nil:
 		a.State = StateUnknown
 	case runs:
@@ -321,6 +335,10 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 		a.KeptBy = "pod " + name + ", until it ends"
 		return
 	}
+	if v.IsHidden(h.Namespace) {
+		a.Wanted, a.KeptBy = true, "the name "+name+", whose pod you may not read"
+		return
+	}
 	f := v.factsAfterPod(h)
 	verdict := keep.Decide(lease.Pin{Addr: a.Address, Identity: h.Identity()}, a.Node, f)
 	if a.State.HasPod() && verdict == keep.Awaited {
@@ -329,6 +347,9 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 	a.Wanted, a.Retained, a.Awaited = verdict == keep.Wanted, verdict == keep.Retained, verdict == keep.Awaited
 	set, ordinal, _ := identity.SplitStatefulSetPodName(h.Name)
 	release := fmt.Sprintf("kubectl delete se %s -n %s releases all its addresses", h.Name, h.Namespace)
+	if v.MayNotRelease.Has(h.Namespace) {
+		release = "an administrator can release it, or give you the role " + ReleaserRole
+	}
 	switch {
 	case a.Awaited:
 		a.KeptBy = fmt.Sprintf("SpiderEndpoint %s from an export or a backup, for its first pod (%s)", name, release)

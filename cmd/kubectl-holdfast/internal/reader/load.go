@@ -43,6 +43,8 @@ type addressRecordsLoader struct {
 	*Reader
 	mu    sync.Mutex
 	found AddressRecords
+	// namespace is the one that the user works in, if the command has one.
+	namespace string
 	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
 	askedNodes sets.Set[string]
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
@@ -154,7 +156,7 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string)
 	}
 	agents, err := l.AgentPodsByNode(ctx, one)
 	if err != nil {
-		l.addWarning(err)
+		l.addWarning(fmt.Errorf("times and cool-downs are unknown: %w", err))
 		return
 	}
 	var asked []*corev1.Pod
@@ -208,7 +210,11 @@ func addressesInPodStatus(pod *corev1.Pod) []holder.Evidence {
 	return nil
 }
 
+// loadStatefulSets also finds out whether the user may release what those of a single namespace retain.
 func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace string) error {
+	if namespace != metav1.NamespaceAll {
+		l.noteRightToRelease(ctx, namespace)
+	}
 	list, err := l.statefulSets(ctx, namespace)
 	return l.store("StatefulSets", err, func() { l.found.AddStatefulSets(list) })
 }

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -54,6 +55,8 @@ func (r *Reader) DeleteEndpoint(ctx context.Context, e *lease.Endpoint, dryRun b
 	switch err := r.kinds.Endpoints(e.Namespace).Delete(ctx, e.Pod, o); {
 	case apierrors.IsConflict(err):
 		return ErrChanged
+	case apierrors.IsForbidden(err):
+		return fmt.Errorf("you may not delete SpiderEndpoint %s/%s: ask an administrator for the role %s in that namespace", e.Namespace, e.Pod, inventory.ReleaserRole)
 	case err != nil:
 		return fmt.Errorf("delete SpiderEndpoint %s/%s: %w", e.Namespace, e.Pod, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -17,6 +18,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
+
+// defaultConfigName is the default of the chart's value global.configName.
+const defaultConfigName = "spiderpool-conf"
 
 // settings are the decoded files of the chart's ConfigMaps.
 type settings struct {
@@ -35,7 +39,12 @@ func (r *Reader) settings(ctx context.Context) (*settings, error) {
 	return once(r.snapshot, selected{kind: "settings"}, func() (*settings, error) {
 		agents, err := r.AgentPodsByNode(ctx, "")
 		namespace, files := defaultAgentNamespace, map[string]string{}
-		if err != nil {
+		if isForbidden(err) { // The role holdfast-developer may read this one object.
+			if stored, failed := r.kube.ConfigMaps(namespace).Get(ctx, defaultConfigName, metav1.GetOptions{}); failed == nil {
+				files, err = stored.Data, nil
+			}
+			return decodeSettings(namespace, files), err
+		} else if err != nil {
 			return decodeSettings(namespace, files), err
 		}
 		for _, agent := range agents {

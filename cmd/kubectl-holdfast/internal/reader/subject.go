@@ -27,6 +27,7 @@ import (
 // given namespace for a pod with that address instead.
 func (r *Reader) RecordsOfAddress(ctx context.Context, addr netip.Addr, namespace string) (*AddressRecords, error) {
 	l := newAddressRecordsLoader(r, addr)
+	l.namespace = namespace
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadBlocksOf(ctx, l.found.Addresses) },
@@ -59,6 +60,11 @@ func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJourna
 			}
 		}
 		l.loadJournals(ctx, lessees)
+	}
+	if len(l.found.Addresses) > 0 && l.IsConfined(ctx) {
+		return l.loadReadableOwners(ctx)
+	}
+	if withJournals {
 		if err := l.loadConflicts(ctx); err != nil {
 			return err
 		}

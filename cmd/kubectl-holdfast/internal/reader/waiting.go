@@ -22,12 +22,15 @@ type WaitingPod struct {
 	Cause     string    `json:"cause"`
 }
 
-// WaitingPods returns the new pods of all namespaces that have got no network, the oldest first.
-func (r *Reader) WaitingPods(ctx context.Context) ([]WaitingPod, error) {
-	waiting := []WaitingPod{}
-	pods, err := r.pods(ctx, metav1.NamespaceAll, field("status.phase", string(corev1.PodPending)), "")
+// WaitingPods returns the new pods that have got no network, the oldest first. An empty namespace means all.
+func (r *Reader) WaitingPods(ctx context.Context, namespace string) ([]WaitingPod, error) {
+	waiting, where := []WaitingPod{}, "all namespaces"
+	if namespace != metav1.NamespaceAll {
+		where = "namespace " + namespace
+	}
+	pods, err := r.pods(ctx, namespace, field("status.phase", string(corev1.PodPending)), "")
 	if err != nil {
-		return waiting, r.explainAPIError("the pods of all namespaces", err)
+		return waiting, r.explainAPIError("the pods of "+where, err)
 	}
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
 		return pod.Spec.NodeName == "" || pod.DeletionTimestamp != nil || !cluster.AwaitsAddress(pod)
@@ -35,9 +38,9 @@ func (r *Reader) WaitingPods(ctx context.Context) ([]WaitingPod, error) {
 	if len(pods) == 0 {
 		return waiting, nil
 	}
-	events, err := r.events(ctx, metav1.NamespaceAll, field("reason", refusal.KubeletReason))
+	events, err := r.events(ctx, namespace, field("reason", refusal.KubeletReason))
 	if err != nil {
-		return waiting, r.explainAPIError("the events of all namespaces", err)
+		return waiting, r.explainAPIError("the events of "+where, err)
 	}
 	eventsOf, explainer := map[types.UID][]*corev1.Event{}, refusal.NewExplainer()
 	for _, e := range events {
