@@ -65,13 +65,14 @@ func RenumberAdvice(namespace string, h lease.Holder, addr netip.Addr) string {
 	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine || h.Namespace != namespace {
 		return ""
 	}
-	return "; " + HowToRenumber(namespace, addr)
+	return "; if that pod will not return, kubectl holdfast show " + addr.String() + " says how to release it; " + HowToRenumber(namespace, addr)
 }
 
-// HowToRenumber says how the holder of an address gets another one. The command refuses a static address.
+// HowToRenumber says how the holder of an address gets another one. The command refuses a static address, and needs the
+// right to change pools.
 func HowToRenumber(namespace string, addr netip.Addr) string {
-	return "to give its holder another address at the next restart, change the address that its pods name, or if they name none, run: " +
-		RenumberCommand(namespace, addr)
+	return "to give its holder another address at the next restart, name one in the annotation " + AddressesAnnotation +
+		" of its pods, or if they name none, have an administrator run: " + RenumberCommand(namespace, addr)
 }
 
 // RenumberCommand returns the command line that renumbers some addresses of one namespace, for the advice in events

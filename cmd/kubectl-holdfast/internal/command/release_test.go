@@ -37,6 +37,7 @@ func TestReleaseIsRefusedWhileTheAddressIsWanted(t *testing.T) {
 		}
 	}
 	refused(ofSet, "StatefulSet release/web, ordinal 0 wants it")
+	refused(ofSet, "name one in the annotation holdfast.dev/addresses of its pods, or if they name none, have an administrator run: kubectl holdfast renumber")
 	refused(ofPod, "pod release/runs has it: delete the pod")
 	refused(ofSandbox, "End it there with: crictl stopp sandbox-forced")
 	refused("10.68.0.40", "is not released")
