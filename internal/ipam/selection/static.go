@@ -287,25 +287,38 @@ func (in *Input) poolsForStaticAddress(c StaticAddress, named poolNameList, name
 	if err != nil {
 		return nil, err
 	}
-	var with, without []PoolRefusal
+	var with []PoolRefusal
+	var lacking []string
 	for _, pool := range all {
 		if pool.Spec.Has(c.Addr) {
 			if reason := MayHave(in, New, pool, c.Addr); reason != "" {
 				with = append(with, PoolRefusal{Pool: pool.Name, Reason: "has it and " + reason})
 			}
 		} else if in.poolRefusalReason(pool, version) == "" {
-			without = append(without, PoolRefusal{Pool: pool.Name, Reason: "does not have it"})
+			lacking = append(lacking, pool.Name)
 		}
 	}
 	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
-	if refused := slices.Concat(with, without); len(refused) > 0 {
-		reason += ": " + FormatRefusals(refused)
+	if refused := slices.DeleteFunc([]string{FormatRefusals(with), formatLackingPools(lacking)}, func(text string) bool { return text == "" }); len(refused) > 0 {
+		reason += ": " + strings.Join(refused, "; ")
 	}
 	cure := "add it to spec.ips of a pool"
 	if len(with) > 0 {
 		cure = "correct that"
 	}
 	return nil, &InputError{Where: c.From, Reason: reason + ": " + cure + ", or choose another address"}
+}
+
+// formatLackingPools says in one clause which pools do not have a static address.
+func formatLackingPools(names []string) string {
+	const shown = 3
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "pool " + names[0] + " does not have it"
+	}
+	return "pools " + bounded.JoinFirst(names, ", ", shown, "and %d more") + " do not have it"
 }
 
 // candidatePoolsForStaticAddress returns the pools to search for a static address, as far as keep accepts them. These

@@ -115,7 +115,7 @@ func TestChosenAddressIsOfAPoolThatThePodMayUse(t *testing.T) {
 	delete(in.Pod.Annotations, PoolAnnotation)
 	for static, want := range map[string]string{
 		"10.6.6.7": "10.6.6.7 of six/",
-		"10.6.7.7": "in no pool that the pod may use: pool bank has it and is not for namespace shop (spec.namespaceName); pool a does not have it",
+		"10.6.7.7": "in no pool that the pod may use: pool bank has it and is not for namespace shop (spec.namespaceName); pools a, b, five and 1 more do not have it: correct that",
 	} {
 		in.Pod.Annotations[AddressesAnnotation] = fmt.Sprintf(`{"eth0":[%q]}`, static)
 		if got := selected(in); !strings.Contains(got, want) {

@@ -95,9 +95,9 @@ func RequestOfEvidence(e *holder.Evidence) lease.PinRequest {
 }
 
 func describeHolders(holders map[netip.Addr]holder.Evidence) string {
-	const shown = 3
+	const shown, when = 3, " when it was created or last changed" // Each change is surveyed, and finds the pool's own pods too.
 	if len(holders) == 0 {
-		return "no pod had an address of this pool before its first use"
+		return "no pod had an address of this pool" + when
 	}
 	var texts []string
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare)[:min(len(holders), shown)] {
@@ -106,5 +106,5 @@ func describeHolders(holders map[netip.Addr]holder.Evidence) string {
 	if len(holders) > shown {
 		texts = append(texts, "and others")
 	}
-	return fmt.Sprintf("%d addresses were in use before the pool's first use: %s", len(holders), strings.Join(texts, ", "))
+	return fmt.Sprintf("pods had %d of this pool's addresses%s: %s", len(holders), when, strings.Join(texts, ", "))
 }

@@ -221,7 +221,7 @@ func (l *warningList) HandleWarningHeader(_ int, _, text string) { *l = append(*
 // contradictionOfWebhook says in what the agent has done otherwise than the warnings and the affinity foretold, or returns "".
 // A warning is about a pod that keeps no address, however many addresses are free.
 func (s *situation) contradictionOfWebhook() string {
-	others := regexp.MustCompile(`(; )?pool \S+ does not have it`) // A node sees only its own pools.
+	others := regexp.MustCompile(`(; )?pool(s [^:;]+ do| \S+ does) not have it`) // A node sees only its own pools.
 	failure, answer := others.ReplaceAllString(fmt.Sprint(s.failure), ""), others.ReplaceAllString(s.answers["why -f"], "")
 	isOnWrongNode := strings.Contains(failure, "on a wrong node")
 	isPassing := strings.Contains(failure, "exhausted") || strings.Contains(failure, "is taken")
