@@ -3,8 +3,10 @@ package admission
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -73,32 +75,48 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 		faults = append(faults, newFault("gateway "+gw.String(), field.Invalid(spec.Child("gateway"), p.Spec.Gateway,
 			"gateway is among ips, so that a pod could get the router's address: take it out of ips or put it into excludeIPs")))
 	}
+	var mismatched []*v2beta1.SpiderIPPool
 	for i := range others {
 		o := &others[i]
 		if o.Name == p.Name || o.DeletionTimestamp != nil {
 			continue
 		}
-		if f, differ := subnetMismatchFault(subnet, o); differ && !alreadyStored {
-			faults = append(faults, f)
+		if hasOtherSubnet(subnet, o) && !alreadyStored {
+			mismatched = append(mismatched, o)
 		} else if alreadyStored || !application.Displaces(p, o) {
 			faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
 		}
 	}
-	return faults
+	return append(faults, subnetMismatchFaults(subnet, mismatched)...)
 }
 
-// subnetMismatchFault returns a fault if the subnet overlaps the other pool's subnet without being equal to it.
-func subnetMismatchFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, differ bool) {
+// hasOtherSubnet reports whether the subnet overlaps the other pool's subnet without being equal to it.
+func hasOtherSubnet(subnet netip.Prefix, other *v2beta1.SpiderIPPool) bool {
 	its, err := other.Spec.Prefix()
-	if err != nil || its == subnet || !subnet.Overlaps(its) {
-		return fault{}, false
+	return err == nil && its != subnet && subnet.Overlaps(its)
+}
+
+// subnetMismatchFaults returns one fault for each subnet that the mismatched pools have.
+func subnetMismatchFaults(subnet netip.Prefix, mismatched []*v2beta1.SpiderIPPool) (faults []fault) {
+	pools := map[netip.Prefix][]string{}
+	for _, other := range mismatched {
+		its, _ := other.Spec.Prefix() // It overlaps, and so is valid.
+		pools[its] = append(pools[its], other.Name)
 	}
-	remedy := fmt.Sprintf("and is not the same: pools of one network have one subnet, so use %s, or a network beside it", its)
-	if subnet.Bits() < its.Bits() {
-		remedy = fmt.Sprintf(`which is smaller: if the network has grown, change that pool first (its pods go on): kubectl patch spiderippool %s --type merge -p '{"spec":{"subnet":"%s"}}'`, other.Name, subnet)
+	for _, its := range slices.SortedFunc(maps.Keys(pools), netip.Prefix.Compare) {
+		which, them := fmt.Sprintf("%q", pools[its][0]), "that pool first (its pods go on)"
+		if more := len(pools[its]) - 1; more > 0 {
+			which, them = fmt.Sprintf("%s and %d more", which, more), "those pools first (their pods go on)"
+		}
+		remedy := fmt.Sprintf("and is not the same: pools of one network have one subnet, so use %s, or a network beside it", its)
+		if subnet.Bits() < its.Bits() {
+			names := pools[its][:min(len(pools[its]), maxErrorsPerRejection)] // The next attempt names the rest.
+			remedy = fmt.Sprintf(`which is smaller: if the network has grown, change %s: kubectl patch spiderippool %s --type merge -p '{"spec":{"subnet":"%s"}}'`, them, strings.Join(names, " "), subnet)
+		}
+		faults = append(faults, newFault("subnet "+its.String(), field.Invalid(field.NewPath("spec", "subnet"), subnet.String(), fmt.Sprintf(
+			"overlaps subnet %s of pool %s, %s", its, which, remedy))))
 	}
-	return newFault("subnet "+other.Name, field.Invalid(field.NewPath("spec", "subnet"), subnet.String(), fmt.Sprintf(
-		"overlaps subnet %s of pool %q, %s", its, other.Name, remedy))), true
+	return faults
 }
 
 // addressOverlapFaults returns a fault if a pool shares addresses with the other pool. addrs is nil if the pool's
@@ -194,7 +212,7 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
 	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
-		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was))}, err
+		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was), h.closingWarnings(ctx, is, was, others))}, err
 }
 
 // validateRemovedAddresses refuses an update that removes addresses in use from a pool.
@@ -306,7 +324,7 @@ func subnetMismatchWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPo
 	}
 	var differ []string
 	for i := range others {
-		if _, ok := subnetMismatchFault(subnet, &others[i]); ok && others[i].Name != p.Name && others[i].DeletionTimestamp == nil {
+		if hasOtherSubnet(subnet, &others[i]) && others[i].Name != p.Name && others[i].DeletionTimestamp == nil {
 			differ = append(differ, fmt.Sprintf("%s (%s)", others[i].Name, others[i].Spec.Subnet))
 		}
 	}

@@ -78,9 +78,8 @@ func TestPoolIsRefusedForWhatItSharesWithAnother(t *testing.T) {
 		{"all of it", pool("b", "10.6.0.0/16", "10.6.0.1-10.6.0.99"), []string{
 			`"10.6.0.10-10.6.0.20": are also in pool "a": take them out of one of the two pools, or exclude them there with excludeIPs. If this pool is to replace pool a, delete that one first`}},
 		{"smaller subnet", pool("b", "10.6.0.0/24", "10.6.0.1"), []string{
-			`spec.subnet: Invalid value: "10.6.0.0/24": overlaps subnet 10.6.0.0/16 of pool "a", and is not the same: pools of one network have one subnet, so use 10.6.0.0/16, or a network beside it`,
-			`of pool "nonsense"`}},
-		{"larger subnet", pool("b", "10.0.0.0/8", "10.1.0.1"), []string{`of pool "a"`, `of pool "nonsense"`}},
+			`spec.subnet: Invalid value: "10.6.0.0/24": overlaps subnet 10.6.0.0/16 of pool "a" and 1 more, and is not the same: pools of one network have one subnet, so use 10.6.0.0/16, or a network beside it`}},
+		{"larger subnet", pool("b", "10.0.0.0/8", "10.1.0.1"), []string{`kubectl patch spiderippool a nonsense --type`}},
 		{"IPv6", pool("b", "fd00:6::/112", "fd00:6::1f-fd00:6::ffff"), []string{`spec.ips: Invalid value: "fd00:6::1f-fd00:6::20": are also in pool "six"`}},
 		{"IPv6, all of a /48", pool("b", "fd00:7::/48", "fd00:7::-fd00:7:0:ffff:ffff:ffff:ffff:ffff"), nil},
 		{"itself", pool("a", "10.6.0.0/16", "10.6.0.10-10.6.0.20"), nil},

@@ -65,6 +65,7 @@ func subnetFaults(s *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools
 		}
 	}
 	addrs, _ := own.Spec.Addresses() // poolFaults has reported an error.
+	var mismatched []*v2beta1.SpiderIPPool
 	for i := range pools {
 		p := &pools[i]
 		if p.DeletionTimestamp != nil {
@@ -72,13 +73,13 @@ func subnetFaults(s *v2beta1.SpiderSubnet, others []*v2beta1.SpiderSubnet, pools
 		}
 		isMember := belongsToSubnet(p, s)
 		followsByItself := isMember && application.IsAutomatic(p)
-		if f, differ := subnetMismatchFault(network, p); differ && !alreadyStored && !followsByItself {
-			faults = append(faults, f)
+		if hasOtherSubnet(network, p) && !alreadyStored && !followsByItself {
+			mismatched = append(mismatched, p)
 		} else if isMember {
 			faults = append(faults, missingPoolAddressFaults(p, addrs)...)
 		}
 	}
-	return faults
+	return append(faults, subnetMismatchFaults(network, mismatched)...)
 }
 
 // missingPoolAddressFaults returns a fault of a SpiderSubnet if its addresses lack some that its pool has.

@@ -80,8 +80,8 @@ func (s *server) growth(t *testing.T, _ *server) {
 	s.taken(t, "SpiderIPPool", "grows-a", `{subnet: 10.31.0.0/24, ips: [10.31.0.1-10.31.0.9]}`)
 	s.taken(t, "SpiderIPPool", "grows-b", `{subnet: 10.31.0.0/24, ips: [10.31.0.11-10.31.0.19]}`)
 	s.refuses(t, "SpiderIPPool", "wide", `{subnet: 10.31.0.0/23, ips: [10.31.1.1]}`,
-		`overlaps subnet 10.31.0.0/24 of pool "grows-a", which is smaller: if the network has grown, change that pool first`,
-		`kubectl patch spiderippool grows-b --type merge -p '{"spec":{"subnet":"10.31.0.0/23"}}'`)
+		`overlaps subnet 10.31.0.0/24 of pool "grows-a" and 1 more, which is smaller: if the network has grown, change those pools first`,
+		`kubectl patch spiderippool grows-a grows-b --type merge -p '{"spec":{"subnet":"10.31.0.0/23"}}'`)
 	s.warns(t, "SpiderIPPool", "grows-a", `{subnet: 10.31.0.0/23, ips: [10.31.0.1-10.31.0.9]}`, "change it there too: grows-b (10.31.0.0/24)")
 	s.refuses(t, "SpiderIPPool", "grows-a", `{subnet: 10.31.0.0/23, ips: [10.31.0.1-10.31.0.11]}`, `"10.31.0.11": is also in pool "grows-b"`)
 	s.refuses(t, "SpiderIPPool", "grows-b", `{subnet: 10.31.0.0/24, ips: [10.31.0.9-10.31.0.19]}`, `"10.31.0.9": is also in pool "grows-a"`)

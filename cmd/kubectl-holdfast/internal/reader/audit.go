@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature/audit"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/lease/lessee"
 )
 
@@ -69,9 +70,29 @@ func (r *Reader) ReadForAudit(ctx context.Context) AuditRecords {
 	if s.Nodes != nil {
 		s.Notes = affinity.UnknownNodeWarnings(s.StoredPools, s.Nodes)
 	}
+	s.Notes = append(s.Notes, closedPoolNotes(&s.Cluster)...)
 	s.SetHostsFromPodStatus()
 	b.addJournals(ctx)
 	return b.records
+}
+
+// closedPoolNotes names the pods that have addresses of pools which are closed to their namespaces.
+func closedPoolNotes(c *view.Cluster) (notes []string) {
+	for _, pool := range c.Pools {
+		if len(pool.Stored.Spec.NamespaceName) == 0 && pool.Stored.Spec.NamespaceAffinity == nil {
+			continue
+		}
+		var users []holder.Evidence
+		for _, e := range c.Endpoints {
+			if slices.ContainsFunc(e.Evidence, func(a holder.Evidence) bool { return pool.Addresses.Contains(a.Addr) }) {
+				users = append(users, e.Evidence[0])
+			}
+		}
+		if f := forecast.ClosedToUsers(pool.Stored, users, c.NamespaceLabels); f != nil {
+			notes = append(notes, f.Error())
+		}
+	}
+	return notes
 }
 
 // recordUnseen records why something could not be read. It ignores nil.
