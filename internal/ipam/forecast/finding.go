@@ -91,8 +91,11 @@ func (f *Finding) Sentence() string {
 
 const noAddress = " gets no address on "
 
-// SaysNoAddress reports whether a text has the sentence of a finding with the reason [NoAddress].
-func SaysNoAddress(text string) bool { return strings.Contains(text, noAddress) }
+// SaysNoAddress reports whether a text begins with the sentence of a finding with the reason [NoAddress].
+func SaysNoAddress(text string) bool {
+	pod, _, ok := strings.Cut(text, noAddress)
+	return ok && !strings.Contains(pod, " ")
+}
 
 // FindingOf returns the finding for an error. The text of one from package selection ends with the cure.
 func FindingOf(reason Reason, err error) Finding {

@@ -542,3 +542,37 @@ func TestObjectsThatAnOperatorGivesItsAnnotationsGetNoAdvice(t *testing.T) {
 	}
 	c.says("why pg-2-join-x7k2p", 0, "are for pods with ordinals")
 }
+
+func TestWhyBlamesTheWebhookForAddressesThatOnlyItRewrites(t *testing.T) {
+	c := newCluster(t, "unanswered")
+	hook := c.startWebhook(daemon.DefaultConfig())
+	pool := func(more string) []string {
+		return []string{spiderDocument("SpiderIPPool", "name: typed", "subnet: 10.158.41.0/24, ips: [10.158.41.16/28]"+more)}
+	}
+	c.await("the webhook rewrites the range", func() bool { code, _, _ := c.pipe(pool("")[0], "why", "-f", "-"); return code == 0 })
+	c.judges(pool(", gateway: 10.158.42.1"), 1, "spec.gateway")
+	hook.stop()
+	c.judges(pool(""), 1, "Holdfast's webhook has timed out or is off", "is stored as 10.158.41.16-10.158.41.31")
+}
+
+func TestClosingAPoolToItsUsersIsAWarningAndANote(t *testing.T) {
+	const says = "pool lan is closed to namespace closed, and its addresses are used by pod closed/db-0"
+	c := newCluster(t, "closed")
+	c.startWebhook(daemon.DefaultConfig())
+	c.apply(poolDocument("lan", 1, 1, 9, ""))
+	c.statefulSet("db", 1)
+	n := c.node("closed-a")
+	n.add(c.pod("db-0", n.name, "db", "lan"))
+	selecting := func(name string) string {
+		return poolDocument("lan", 1, 1, 9, "namespaceAffinity: {matchLabels: {kubernetes.io/metadata.name: "+name+"}}")
+	}
+	c.warns("its users stay", poolDocument("lan", 1, 1, 9, "namespaceName: [closed, default]"), "")
+	c.warns("their labels match", selecting("closed"), "")
+	c.warns("another name", poolDocument("lan", 1, 1, 9, "namespaceName: [default]"), says)
+	c.warns("other labels", selecting("default"), says)
+	c.apply(selecting("default"))
+	c.await("check notes the pod", func() bool {
+		_, _, errOut := c.run("check", "--lasting=0s")
+		return strings.Contains(errOut, "note: "+says)
+	})
+}

@@ -62,11 +62,10 @@ func getsNoAddress(a why.InterfacePoolChoice) bool {
 // faultOf says why an interface gets no address, or no other one than it keeps.
 func faultOf(a *why.InterfacePoolChoice) string { return cmp.Or(a.Error, a.NoNewAddress) }
 
-// fails reports whether a pod does not start. A user who may not read pools learns that from the webhook's warnings.
+// fails reports whether a pod does not start.
 func (e *explanation) fails() bool {
 	isBlocked := slices.ContainsFunc(e.Scheduling, func(s affinity.Explanation) bool { return s.Blocked })
-	return isBlocked || e.Refusal != "" || slices.ContainsFunc(e.Findings, isOutdated) || slices.ContainsFunc(e.Interfaces, getsNoAddress) ||
-		slices.ContainsFunc(e.Warnings, forecast.SaysNoAddress)
+	return isBlocked || e.Refusal != "" || slices.ContainsFunc(e.Findings, isOutdated) || slices.ContainsFunc(e.Interfaces, getsNoAddress) || e.WebhookSaysNoAddress
 }
 
 // printExplanation prints sentences by default, with what keeps a pod from starting first. The format wide is a table.

@@ -43,12 +43,19 @@ func (o *Object) refuseFields(errs field.ErrorList) {
 	}
 }
 
-// respellAddresses does what the webhook does, for an object that no dry run has shown to it.
-func (o *Object) respellAddresses() {
+// Respell returns what the webhook makes of the object's addresses, or the zero value for a kind without any.
+func (o *Object) Respell() admission.Respelled {
 	switch o.Value.(type) {
 	case *v2beta1.SpiderIPPool, *v2beta1.SpiderSubnet, *v2beta1.SpiderReservedIP:
 		text, _ := json.Marshal(o.Value) // It was decoded from JSON.
-		r := admission.Respell(text)
+		return admission.Respell(text)
+	}
+	return admission.Respelled{}
+}
+
+// respellAddresses does what the webhook does, for an object that no dry run has shown to it.
+func (o *Object) respellAddresses() {
+	if r := o.Respell(); r.Object != nil {
 		o.refuseFields(r.Errs)
 		if err := o.Adopt(r.Object); err != nil {
 			o.Refuse("%v", err)

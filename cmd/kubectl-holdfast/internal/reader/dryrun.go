@@ -145,17 +145,25 @@ func dropWarningsAboutOwnPools(files *manifest.Files, o *manifest.Object) {
 }
 
 // dropForecasts drops the webhook's warnings about workloads, because it has not seen the other objects of the files. A
-// user who may not read pools keeps those that are not among known, unless the files have networks or pools.
-func dropForecasts(files *manifest.Files, known []forecast.Finding, arePoolsHidden bool) {
+// user who may not read the pools or the settings keeps those that are not among known, unless the files have networks or pools.
+func dropForecasts(files *manifest.Files, known []forecast.Finding, seesLess bool) {
 	hasOwn := slices.ContainsFunc(files.Objects, func(o *manifest.Object) bool {
 		return strings.HasPrefix(o.Kind.Kind, "Spider") || o.Kind.Kind == "NetworkAttachmentDefinition"
 	})
 	for _, o := range files.Objects {
 		o.Warnings = slices.DeleteFunc(o.Warnings, func(text string) bool {
 			isKnown := slices.ContainsFunc(known, func(f forecast.Finding) bool { return strings.Contains(text, f.Cause) })
-			return strings.HasPrefix(text, admission.ForecastPrefix) && (!arePoolsHidden || hasOwn || isKnown)
+			return strings.HasPrefix(text, admission.ForecastPrefix) && (!seesLess || hasOwn || isKnown)
 		})
 	}
+}
+
+// isForecastNoAddress reports whether the webhook has warned that a pod of the object gets no address. A warning is only text.
+func isForecastNoAddress(o *manifest.Object) bool {
+	return slices.ContainsFunc(o.Warnings, func(text string) bool {
+		sentence, isForecast := strings.CutPrefix(text, admission.ForecastPrefix)
+		return isForecast && forecast.SaysNoAddress(sentence)
+	})
 }
 
 // sendRequest returns the body of the response, which is nil after an error.
@@ -198,11 +206,22 @@ func (r *Reader) interpretRefusal(ctx context.Context, files *manifest.Files, o 
 		return "it needs another object of the files", nil
 	case status.Code >= http.StatusInternalServerError, apierrors.IsTooManyRequests(err), strings.Contains(status.Message, "does not support dry run"):
 		return collapseWhitespace(status.Message), nil
+	case apierrors.IsInvalid(err) && missedRespelling(o) != "":
+		o.Refuse("Holdfast's webhook has timed out or is off, and without it the API server takes addresses only in their stored form: "+
+			"try again, and see kubectl holdfast status if this lasts. %s", missedRespelling(o))
 	default:
 		recordRefusal(files, o, &status)
 		return "a dry run does not see how the files change other pools and subnets", nil
 	}
 	return "", nil
+}
+
+// missedRespelling returns the first warning of the webhook about the addresses of an object, if the dry run has not got it.
+func missedRespelling(o *manifest.Object) string {
+	if r := o.Respell(); len(r.Errs) == 0 && len(r.Warnings) > 0 && !slices.Contains(o.Warnings, r.Warnings[0]) {
+		return r.Warnings[0]
+	}
+	return ""
 }
 
 // validateInDefaultNamespace finds the invalid fields of an object that cannot be tried in its own namespace

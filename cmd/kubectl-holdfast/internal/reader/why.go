@@ -35,6 +35,8 @@ type Explanation struct {
 	Findings []forecast.Finding `json:"findings,omitempty"`
 	// Refused is the last failure of the first waiting pod that has one. It is empty for the pods of files.
 	Refused PodRefusal `json:"-"`
+	// WebhookSaysNoAddress is set if only the webhook has seen that a pod gets no address, because the user may read less.
+	WebhookSaysNoAddress bool `json:"-"`
 	// Pools are the stored pools, with those of the files applied.
 	Pools forecast.PoolsByName `json:"-"`
 }

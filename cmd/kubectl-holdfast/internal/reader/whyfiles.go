@@ -48,7 +48,9 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	if err != nil {
 		return nil, err
 	}
-	dropForecasts(files, nil, c.PoolsAreHidden)
+	_, errSettings := r.settings(ctx)
+	seesLess := c.PoolsAreHidden || errSettings != nil
+	dropForecasts(files, nil, seesLess)
 	if files.CheckRules(c.Pools, c.Settings); len(files.Faults()) > 0 {
 		return &Explanation{}, nil
 	}
@@ -87,7 +89,8 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 		})
 		explained.Findings = append(explained.Findings, c.JudgeWorkload(ctx, w, choices)...)
 	}
-	dropForecasts(files, explained.Findings, c.PoolsAreHidden)
+	dropForecasts(files, explained.Findings, seesLess)
+	explained.WebhookSaysNoAddress = slices.ContainsFunc(files.Objects, isForecastNoAddress)
 	explained.Findings = why.WithoutRepetitions(explained.Findings, choices)
 	return explained, err
 }
