@@ -4,8 +4,8 @@ package neighbours
 
 import (
 	"fmt"
-	"time"
 	"regexp"
+	"time"
 )
 
 // The entry is the one in docs/statefulsets.md.
