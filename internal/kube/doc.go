@@ -14,4 +14,5 @@
 //	ownership    changes which field managers own the fields of an object
 //	restore      detects a restore of etcd
 //	watch        makes caches and feeds of changes
+//	workloads    reads single fields of the objects of any kind that makes pods
 package kube

@@ -138,7 +138,7 @@ func (r *reconciler) confirmWorkload(ctx context.Context, c *subnetplan.Change) 
 	if w != nil {
 		name = w.Name // The ID may have a shortened name.
 	}
-	stored, err := workloadClient{r.Cluster.Kube().REST(), kind}.get(ctx, id.Namespace, name)
+	stored, err := fetchWorkload(ctx, r.Cluster.Kube(), kind, id.Namespace, name)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read %s: %w", id, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	stored "github.com/holdfast-ipam/holdfast/internal/kube/workloads"
 )
 
 const (
@@ -43,8 +44,11 @@ type workloads struct {
 func newWorkloads(c *kube.Clients, settings *application.Settings) *workloads {
 	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*subnetdemand.Workload]{}, deleted: map[application.ID]*subnetdemand.Workload{}}
 	for _, kind := range settings.Kinds() {
-		client := workloadClient{c.REST(), kind}
-		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &storedWorkload{}, client.decode, watch.Options[*subnetdemand.Workload]{
+		client := stored.Client{REST: c.REST(), Kind: kind}
+		decode := func(o *stored.Object) *subnetdemand.Workload {
+			return subnetdemand.DecodeFields(kind, o, o.Fields().Value)
+		}
+		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &stored.Object{}, decode, watch.Options[*subnetdemand.Workload]{
 			Resync: workloadResync, Indexers: cache.TypedIndexers[*subnetdemand.Workload]{
 				indexBySubnet:      func(w *subnetdemand.Workload) ([]string, error) { return subnetsOf(w), nil },
 				indexByApplication: shortenedID,
@@ -168,4 +172,13 @@ func (w *workloads) forgetDeleted(now time.Time) {
 	maps.DeleteFunc(w.deleted, func(_ application.ID, deleted *subnetdemand.Workload) bool {
 		return now.Sub(deleted.DeletionTimestamp.Time) > subnetplan.RestoreGrace
 	})
+}
+
+// fetchWorkload returns a workload by a quorum read.
+func fetchWorkload(ctx context.Context, c *kube.Clients, kind application.Kind, namespace, name string) (*subnetdemand.Workload, error) {
+	o, err := stored.Client{REST: c.REST(), Kind: kind}.Get(ctx, namespace, name)
+	if err != nil {
+		return nil, err
+	}
+	return subnetdemand.DecodeFields(kind, o, o.Fields().Value), nil
 }

@@ -1,4 +1,5 @@
-package autopools
+// Package workloads lists and watches the objects of any kind that makes pods, and decodes only the fields that a caller asks for.
+package workloads
 
 import (
 	"context"
@@ -18,23 +19,23 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/clock"
-	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetdemand"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 )
 
 // missingKindInterval is how often the controller looks for an operator's kind that is not installed.
 const missingKindInterval = 30 * time.Second
 
-// storedWorkload is an object of any kind, of which only the identity is decoded. client-go's dynamic client would
+// Object is an object of any kind, of which only the identity is decoded. client-go's dynamic client would
 // turn the whole pod template into maps.
-type storedWorkload struct {
+type Object struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
-	text []byte
+	text   []byte
+	digest any
 }
 
 // UnmarshalJSON decodes the identity, and keeps a copy of the text.
-func (w *storedWorkload) UnmarshalJSON(text []byte) error {
+func (w *Object) UnmarshalJSON(text []byte) error {
 	var object struct {
 		Metadata struct {
 			metav1.ObjectMeta
@@ -54,36 +55,42 @@ func (w *storedWorkload) UnmarshalJSON(text []byte) error {
 }
 
 // DeepCopyObject implements [runtime.Object].
-func (w *storedWorkload) DeepCopyObject() runtime.Object {
-	return &storedWorkload{w.TypeMeta, *w.DeepCopy(), w.text}
+func (w *Object) DeepCopyObject() runtime.Object {
+	return &Object{w.TypeMeta, *w.DeepCopy(), w.text, w.digest}
 }
 
-// workloadClient reads the objects of one kind.
-type workloadClient struct {
-	rest rest.Interface
-	kind application.Kind
+// Fields returns the object's fields.
+func (w *Object) Fields() *bounded.Fields { return bounded.NewFields(w.text) }
+
+// Digest replaces the object's text by what reduce makes of it, and returns that. Later calls return the same.
+func (w *Object) Digest(reduce func() any) any {
+	if w.text != nil {
+		w.digest, w.text = reduce(), nil
+	}
+	return w.digest
 }
 
-func (c workloadClient) decode(w *storedWorkload) *subnetdemand.Workload {
-	return subnetdemand.DecodeFields(c.kind, w, bounded.NewFields(w.text).Value)
+// Client reads the objects of one kind.
+type Client struct {
+	REST rest.Interface
+	Kind application.Kind
+	// OnMissing, if set, is called whenever a list finds that the kind is not installed.
+	OnMissing func()
 }
 
-func (c workloadClient) newRequest(o metav1.ListOptions) *rest.Request {
+func (c Client) newRequest(o metav1.ListOptions) *rest.Request {
 	root := "/apis"
-	if c.kind.GroupKind().Group == "" {
+	if c.Kind.GroupKind().Group == "" {
 		root = "/api"
 	}
-	return c.rest.Get().AbsPath(root, c.kind.APIVersion).Resource(c.kind.Resource).SetHeader("Accept", "application/json").
+	return c.REST.Get().AbsPath(root, c.Kind.APIVersion).Resource(c.Kind.Resource).SetHeader("Accept", "application/json").
 		SpecificallyVersionedParams(&o, metav1.ParameterCodec, metav1.SchemeGroupVersion)
 }
 
-// get returns a workload by a quorum read.
-func (c workloadClient) get(ctx context.Context, namespace, name string) (*subnetdemand.Workload, error) {
-	var stored storedWorkload
-	if err := decodeResult(c.newRequest(metav1.ListOptions{}).Namespace(namespace).Name(name).Do(ctx), &stored); err != nil {
-		return nil, err
-	}
-	return c.decode(&stored), nil
+// Get returns an object by a quorum read.
+func (c Client) Get(ctx context.Context, namespace, name string) (*Object, error) {
+	stored := &Object{}
+	return stored, decodeResult(c.newRequest(metav1.ListOptions{}).Namespace(namespace).Name(name).Do(ctx), stored)
 }
 
 func decodeResult(result rest.Result, into any) error {
@@ -95,14 +102,20 @@ func decodeResult(result rest.Result, into any) error {
 }
 
 // List implements the informer's list request by a quorum read. It waits while the kind is not installed.
-func (c workloadClient) List(ctx context.Context, o metav1.ListOptions) (*metainternalversion.List, error) {
+func (c Client) List(ctx context.Context, o metav1.ListOptions) (*metainternalversion.List, error) {
 	o.ResourceVersion, o.ResourceVersionMatch = "", ""
 	var page struct {
 		Metadata metav1.ListMeta
-		Items    []*storedWorkload
+		Items    []*Object
 	}
 	err := decodeResult(c.newRequest(o).Do(ctx), &page)
-	for apierrors.IsNotFound(err) && clock.Sleep(ctx, missingKindInterval, nil) {
+	for apierrors.IsNotFound(err) {
+		if c.OnMissing != nil {
+			c.OnMissing()
+		}
+		if !clock.Sleep(ctx, missingKindInterval, nil) {
+			break
+		}
 		err = decodeResult(c.newRequest(o).Do(ctx), &page)
 	}
 	list := &metainternalversion.List{ListMeta: page.Metadata}
@@ -113,38 +126,38 @@ func (c workloadClient) List(ctx context.Context, o metav1.ListOptions) (*metain
 }
 
 // Watch implements the informer's watch request.
-func (c workloadClient) Watch(ctx context.Context, o metav1.ListOptions) (apiwatch.Interface, error) {
+func (c Client) Watch(ctx context.Context, o metav1.ListOptions) (apiwatch.Interface, error) {
 	o.Watch = true
 	body, err := c.newRequest(o).Stream(ctx)
 	if err != nil {
 		return nil, err
 	}
 	reporter := apierrors.NewClientErrorReporter(http.StatusInternalServerError, http.MethodGet, "ClientWatchDecoding")
-	return apiwatch.NewStreamWatcher(workloadEvents{body, json.NewDecoder(body)}, reporter), nil
+	return apiwatch.NewStreamWatcher(events{body, json.NewDecoder(body)}, reporter), nil
 }
 
-// workloadEvents is an [apiwatch.Decoder].
-type workloadEvents struct {
-	body   io.Closer
-	events *json.Decoder
+// events is an [apiwatch.Decoder].
+type events struct {
+	body    io.Closer
+	decoder *json.Decoder
 }
 
 // Decode returns the next event.
-func (e workloadEvents) Decode() (apiwatch.EventType, runtime.Object, error) {
+func (e events) Decode() (apiwatch.EventType, runtime.Object, error) {
 	var event struct {
 		Type   apiwatch.EventType
 		Object json.RawMessage
 	}
-	if err := e.events.Decode(&event); err != nil {
+	if err := e.decoder.Decode(&event); err != nil {
 		return "", nil, err
 	}
 	if event.Type == apiwatch.Error {
 		status := &metav1.Status{}
 		return event.Type, status, json.Unmarshal(event.Object, status)
 	}
-	stored := &storedWorkload{}
+	stored := &Object{}
 	return event.Type, stored, stored.UnmarshalJSON(event.Object)
 }
 
 // Close ends the watch.
-func (e workloadEvents) Close() { _ = e.body.Close() }
+func (e events) Close() { _ = e.body.Close() }
