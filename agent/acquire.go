@@ -113,7 +113,7 @@ func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure erro
 		helps = w.awaitAutomaticPool(ctx, x)
 	case isTaken:
 		helps = !taken.InConflict() && w.pause(ctx, x)
-	case mayPass:
+	case mayPass, errors.Is(failure, lessee.ErrJustReleased):
 		helps = w.pause(ctx, x)
 	case isExhausted && !isEmpty, !isExhausted && errors.Is(failure, lessee.ErrSearching):
 		w.askForFreeAddress(ctx, x, exhausted)

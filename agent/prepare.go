@@ -93,6 +93,9 @@ func (a *Agent) playEarlyRounds(ctx context.Context, x *addition) error {
 	defer w.end()
 	for {
 		_, err := a.playRounds(ctx, x, &w)
+		if errors.Is(err, lessee.ErrJustReleased) {
+			return nil // The ADD waits for the address.
+		}
 		if !errors.Is(err, lessee.ErrUnsurveyed) {
 			return err
 		}

@@ -53,6 +53,9 @@ type Block struct {
 	// Pins holds at most one pin per address. A pinned address may be
 	// unleased: pins survive their node.
 	Pins []Pin
+	// Namings and Formers hold at most one element per address, in the order of the addresses.
+	Namings []Naming
+	Formers []Former
 }
 
 // BlockOf returns the prefix of the block that addr belongs to.
@@ -158,11 +161,14 @@ func (b *Block) Pinned() Set {
 	return s
 }
 
-// Claimable returns the addresses that are neither leased nor pinned, which any node may claim.
-func (b *Block) Claimable() Set { return WholeBlock &^ b.Leased() &^ b.Pinned() }
+// Vacant returns the addresses that are neither leased nor pinned.
+func (b *Block) Vacant() Set { return WholeBlock &^ b.Leased() &^ b.Pinned() }
 
-// Empty reports whether the block has neither leases nor pins.
-func (b *Block) Empty() bool { return len(b.Leases) == 0 && len(b.Pins) == 0 }
+// Claimable returns the vacant addresses that no workload names, which any node may claim.
+func (b *Block) Claimable() Set { return b.Vacant() &^ b.Named() }
+
+// Empty reports whether the block records nothing.
+func (b *Block) Empty() bool { return len(b.Leases)+len(b.Pins)+len(b.Namings)+len(b.Formers) == 0 }
 
 // PinAt returns the pin of addr.
 func (b *Block) PinAt(addr netip.Addr) (Pin, bool) {
@@ -195,12 +201,15 @@ func (b *Block) Clone() Block {
 	c := *b
 	c.Leases = slices.Clone(b.Leases)
 	c.Pins = slices.Clone(b.Pins)
+	c.Namings = slices.Clone(b.Namings)
+	c.Formers = slices.Clone(b.Formers)
 	return c
 }
 
 // Equal reports whether b and c are equal except for their versions.
 func (b *Block) Equal(c *Block) bool {
-	return b.prefix == c.prefix && slices.Equal(b.Leases, c.Leases) && slices.Equal(b.Pins, c.Pins)
+	return b.prefix == c.prefix && slices.Equal(b.Leases, c.Leases) && slices.Equal(b.Pins, c.Pins) &&
+		slices.Equal(b.Namings, c.Namings) && slices.Equal(b.Formers, c.Formers)
 }
 
 // Claim leases the claimable addresses among want to the node, and returns them.
@@ -222,7 +231,7 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 	case pinned && pin.Identity != pod:
 		return false
 	case leasedElsewhere || !unused:
-		b.Grant(PinRequest{Addr: addr, Holder: pod.Holder(), Rank: RankWanted})
+		b.grant(PinRequest{Addr: addr, Holder: pod.Holder(), Rank: RankWanted})
 		return false
 	case pinned:
 		return b.TakeOver(node, addr, pod) == nil

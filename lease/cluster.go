@@ -34,6 +34,8 @@ type Cluster interface {
 	// Roomy lists the blocks with free addresses within the given address ranges ([lease.RegionOf]). The list may
 	// be stale or incomplete, so read a block before you lease addresses in it.
 	Roomy(ctx context.Context, regions []netip.Prefix) ([]Block, error)
+	// Remembering lists the blocks in which an identity is a former holder, on any interface ([Former]).
+	Remembering(ctx context.Context, id Identity) ([]Block, error)
 	// PutBlock writes a block. It fails with [ErrConflict], [ErrRefused], or an unknown outcome.
 	PutBlock(ctx context.Context, b Block) (Block, error)
 	// DeleteBlock removes a block. It fails like PutBlock.

@@ -24,6 +24,8 @@
 //     address or had its address before any node leased it, an IPAMClaim, an external host or a node ([Holder]).
 //   - The bearers of a pin ([Bearers]) are the pods that were answered with its address. It records them if the
 //     holder's name does not identify them, as for a virtual machine, whose pods have names of their own.
+//   - A naming ([Naming]) keeps an address for the pods of a workload that names it, and a former holder ([Former])
+//     gets a released address first. Both only decide which address a pod may take next, so no invariant needs them.
 //   - An endpoint ([Endpoint]) is an object with the name of a pod or an identity. It lists the addresses, so that
 //     the next pod finds them from any node.
 //
@@ -116,13 +118,17 @@
 //	          the fencer            creates it for a stateless pod without a sandbox, and removes those
 //	                                of external hosts and of the node, as it ends the lease
 //	          the collector         marks it, and then removes or unmarks it
+//	naming    the controller        creates and removes it (internal/controller/named)
+//	former    the collector         creates it as it removes a pin, and removes it after an hour
+//	          any node              removes it as it claims the address for another pod
 //	endpoint  the node of its pod   creates it, and adds and removes addresses
 //	          lessee or collector   creates a missing one again for pins that exist
 //	          the collector         removes addresses without a pin once the pod is gone, deletes it
 //	                                with the last one, and notes how long addresses are retained
+//	          the controller        writes the name of the pool that has an address now
 //	          Kubernetes            deletes it with its owner ([Endpoint].EndsWith)
 //	          an administrator      requests addresses in its spec, as a backup tool does too
-//	block     a node, the surveyor  creates it with the first lease or pin
+//	block     any of these          creates it with the first lease, pin or naming
 //	          the collector         deletes it when it is empty
 //
 // The chart's admission policies hold each agent to this table. All writers use the same [Block] methods and

@@ -31,6 +31,8 @@ const (
 	HolderExternalHost
 	// HolderNode is a node that has the address on one of its own interfaces.
 	HolderNode
+	// HolderWorkload is a workload that names the address. No pin has it, see [Naming].
+	HolderWorkload
 )
 
 // Holder is the decoded owner of a pinned address. A block stores it as an [Identity], whose four strings are
@@ -46,7 +48,7 @@ type Holder struct {
 	// MAC is the MAC address of an external host, and Until is when its address's quarantine ends.
 	MAC   string
 	Until time.Time
-	// ObjectKind is the API kind of a virtual machine or other object.
+	// ObjectKind is the API kind of a virtual machine, a workload or another object.
 	ObjectKind string
 }
 
@@ -153,6 +155,8 @@ func (h Holder) String() string {
 		return "IPAMClaim " + h.Key()
 	case HolderNode:
 		return "node " + h.Name
+	case HolderWorkload:
+		return h.ObjectKind + " " + h.Key()
 	}
 	return "pod " + h.Key()
 }

@@ -31,7 +31,16 @@ type PinRequest struct {
 // next pod take the lease over. So a leased address gets the pin of a single pod. The node then yields the address
 // once it is free, and a later call replaces that pin. A virtual machine in use is the exception, because its pods
 // have other names.
+//
+// An address that is kept for a workload goes to no other namespace that merely wants it.
 func (b *Block) Grant(r PinRequest) (changed bool) {
+	if _, isRefused := b.NamedInOtherNamespace(r.Addr, r.Holder.Namespace); isRefused && r.Rank == RankWanted {
+		return false
+	}
+	return b.grant(r)
+}
+
+func (b *Block) grant(r PinRequest) (changed bool) {
 	id := r.Holder.Identity()
 	_, leased := b.LesseeOf(r.Addr)
 	isWantedByIdentity := r.Rank == RankWanted && r.Holder.OutlivesPod()

@@ -37,7 +37,7 @@ const noLimit = 1 << 20
 
 var limits = []limit{
 	{"stateless, warm", [2]int{0, 0}, [2]int{0, 0}, [2]int{0, 0}},
-	{"StatefulSet pod, first time", [2]int{1, 0}, [2]int{1, 2}, [2]int{1, 2}},
+	{"StatefulSet pod, first time", [2]int{2, 0}, [2]int{0, 2}, [2]int{2, 2}},
 	{"StatefulSet pod, same UID again", [2]int{0, 0}, [2]int{0, 0}, [2]int{0, 0}},
 	{"StatefulSet pod recreated on the same node", [2]int{2, 0}, [2]int{0, 0}, [2]int{2, 0}},
 	{"StatefulSet pod, moved", [2]int{noLimit, noLimit}, [2]int{noLimit, noLimit}, [2]int{3, 1}},

@@ -163,6 +163,31 @@ func wantRoomy(t *testing.T, c ClusterSubject, regions []netip.Prefix, want ...l
 	}
 }
 
+// listsBlocksOfFormerHolder tests that namings and former holders are stored, and that Remembering follows them at once.
+func listsBlocksOfFormerHolder(t *testing.T, c ClusterSubject) {
+	db := lease.Identity{Namespace: "shop", Pod: "db-0", Interface: "eth0"}
+	machine := lease.Identity{Namespace: "shop", Pod: "db-0", Interface: "net1", Kind: lease.KindMachine}
+	remembering := func(id lease.Identity) []lease.Block { return must[[]lease.Block](t)(c.Remembering(t.Context(), id)) }
+	for _, prefix := range []string{"192.0.2.16/28", "2001:db8::ff0/124"} {
+		b := sampleBlock(t, prefix)
+		b.Namings = []lease.Naming{{Addr: b.Addr(3), Workload: lease.Workload{Kind: "Deployment", Namespace: "shop", Name: "web"}}}
+		b.Remember(lease.Pin{Addr: b.Addr(1), Identity: db}, time.Unix(1800000000, 5))
+		b.Remember(lease.Pin{Addr: b.Addr(2), Identity: machine}, time.Unix(1800000001, 0))
+		b.Version = must[lease.Block](t)(c.PutBlock(t.Context(), b)).Version
+		wantEqual(t, []lease.Block{b}, remembering(db.WithoutInterface()))
+
+		b.ClaimRemembered(worker1(), lease.WholeBlock, 1)
+		b.Version = must[lease.Block](t)(c.PutBlock(t.Context(), b)).Version
+		wantEqual(t, 0, len(remembering(db)))
+		wantEqual(t, []lease.Block{b}, remembering(machine))
+
+		b.Namings, b.Formers = nil, nil
+		b.Version = must[lease.Block](t)(c.PutBlock(t.Context(), b)).Version
+		wantEqual(t, b, must[lease.Block](t)(c.Block(t.Context(), b.Name())))
+		wantEqual(t, 0, len(remembering(machine)))
+	}
+}
+
 // putWithoutChange tests that a write without changes still advances the version. That matters because a lost
 // update is settled by another update of the same object, which often changes nothing.
 func putWithoutChange(t *testing.T, c ClusterSubject) {

@@ -87,6 +87,20 @@ func (c *Cluster) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Bl
 	return roomy, err
 }
 
+// Remembering is a method of [lease.Cluster].
+func (c *Cluster) Remembering(ctx context.Context, id lease.Identity) ([]lease.Block, error) {
+	var found []lease.Block
+	err := c.read(ctx, "Remembering", id.Namespace+"/"+id.Pod, func() bool {
+		for _, name := range slices.Sorted(maps.Keys(c.blocks)) {
+			if b := c.blocks[name]; slices.ContainsFunc(b.Formers, func(f lease.Former) bool { return f.Identity.Same(id) }) {
+				found = append(found, b.Clone())
+			}
+		}
+		return true
+	})
+	return found, err
+}
+
 // Endpoint is a method of [lease.Cluster].
 func (c *Cluster) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	var endpoint lease.Endpoint

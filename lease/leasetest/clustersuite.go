@@ -51,6 +51,7 @@ func ClusterSuite(t *testing.T, open func(t *testing.T) ClusterSubject) {
 		"OneUpdaterWinsPerVersion":                 oneUpdaterWins,
 		"ClaimsOfManyNodesNeverMeet":               claimsNeverOverlap,
 		"RoomIsToldWhereThereIsSome":               listsBlocksWithFreeAddresses,
+		"FormerHolderFindsItsBlocks":               listsBlocksOfFormerHolder,
 		"EndpointReadsAsItWasWritten":              endpointRoundTrip,
 		"EndpointIsCreatedOnce":                    endpointCreatedOnce,
 		"OldVersionLeavesEndpointUnchanged":        staleEndpointUpdateConflicts,

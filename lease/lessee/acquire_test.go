@@ -357,7 +357,7 @@ func TestPrepareLeavesFirstPlacementToAdd(t *testing.T) {
 		p := pool("p", 16, "10.0.0.0-10.0.0.15")
 		a.add(w.pod("warm", a), p)
 		web := w.member("web-0", a)
-		w.costs(func() { a.prepare(web, p) }, "Endpoint")
+		w.costs(func() { a.prepare(web, p) }, "Endpoint", "Remembering")
 		if n := len(a.Entries()); n != 1 {
 			w.Errorf("Prepare assigned\n%s", w)
 		}
@@ -373,7 +373,7 @@ func TestForgetDropsWhatPrepareRead(t *testing.T) {
 		web := w.member("web-0", a)
 		a.prepare(web, p)
 		a.Forget(web.uid)
-		w.costs(func() { a.add(web, p) }, "Endpoint", "PutBlock", "PutEndpoint")
+		w.costs(func() { a.add(web, p) }, "Endpoint", "Remembering", "PutBlock", "PutEndpoint")
 	})
 }
 

@@ -191,6 +191,9 @@ func (c *claimer) runClaim(ctx context.Context, call *claimInFlight, p Pool, key
 	} else {
 		got, call.err = c.claimByScanningPool(ctx, p, waiting, probes)
 	}
+	if got == 0 && call.err == nil && !call.inAdvance {
+		got, call.err = c.claimRemembered(ctx, p, waiting)
+	}
 	call.gotAny = got > 0
 	c.mu.Lock()
 	delete(c.inFlight, key)
@@ -223,12 +226,12 @@ func (c *claimer) claimByScanningPool(ctx context.Context, p Pool, waiting func(
 			c.setPoolScanPosition(p.Name, at)
 			return 0, fmt.Errorf("pool %q: %w", p.Name, ErrSearching)
 		}
-		got, held, err := c.claimInBlock(ctx, prefix, p, waiting)
+		got, seen, err := c.claimInBlock(ctx, prefix, p, waiting)
 		if err != nil || got > 0 {
 			c.setPoolScanPosition(p.Name, at)
 			return got, err
 		}
-		c.markBlockFull(prefix, p, walk.totalBlocks, held)
+		c.markBlockFull(&seen, p)
 	}
 	return 0, nil
 }
@@ -239,9 +242,16 @@ func (c *claimer) setPoolScanPosition(pool string, position uint64) {
 	c.cursors[pool] = position
 }
 
-// claimInBlock leases addresses of the pool in one block, and returns how many it leased. If there were none, it
-// returns the block's pins of single pods.
-func (c *claimer) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (n int, held []lease.Pin, err error) {
+// claimInBlock leases addresses of the pool in one block, except those with a former holder.
+func (c *claimer) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (n int, seen lease.Block, err error) {
+	return c.updateLease(ctx, prefix, p, func(b *lease.Block, inPool lease.Set) lease.Set {
+		return b.Claim(c.node, (inPool & b.Claimable() &^ b.Remembered()).First(max(waiting(), p.Plenty)))
+	})
+}
+
+// updateLease lets claim lease addresses of the pool in one block, and returns how many it leased. If there were none,
+// it returns the block.
+func (c *claimer) updateLease(ctx context.Context, prefix netip.Prefix, p Pool, claim func(b *lease.Block, inPool lease.Set) lease.Set) (n int, seen lease.Block, err error) {
 	var got, had lease.Set
 	sawBlock := false
 	err = c.blocks.update(ctx, prefix, func(b *lease.Block) error {
@@ -250,16 +260,16 @@ func (c *claimer) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool,
 		}
 		// An earlier attempt whose response was lost may have taken effect. Its addresses are enough, and a
 		// second claim would take too many.
-		if got = b.LeasedTo(c.node.UID) &^ had & addrsInRanges(b, p.Ranges); got != 0 {
+		inPool := addrsInRanges(b, p.Ranges)
+		if got = b.LeasedTo(c.node.UID) &^ had & inPool; got != 0 {
 			return nil
 		}
-		want := addrsInRanges(b, p.Ranges) & b.Claimable()
-		if got = b.Claim(c.node, want.First(max(waiting(), p.Plenty))); got == 0 {
-			held = pinsOfSinglePods(b)
+		if got = claim(b, inPool); got == 0 {
+			seen = b.Clone()
 		}
 		return nil
 	})
-	return got.Len(), held, err
+	return got.Len(), seen, err
 }
 
 // addrsInRanges returns the addresses of the block that are in ranges.
@@ -289,6 +299,8 @@ func keyOfPoolAndBlock(p Pool, prefix netip.Prefix) poolAndBlockKey {
 type fullBlock struct {
 	until time.Time
 	held  []lease.Pin
+	// hasRemembered is set if addresses with a former holder were left (former.go).
+	hasRemembered bool
 }
 
 // isBlockMarkedFull reports whether the pool's part of the block was found full a short time
@@ -306,19 +318,19 @@ func (c *claimer) isBlockMarkedFull(prefix netip.Prefix, p Pool) bool {
 		return false
 	}
 	b, _ := c.blocks.cached(prefix)
-	return b.LeasedTo(c.node.UID) == 0 || addrsInRanges(&b, p.Ranges)&b.Claimable() == 0
+	return b.LeasedTo(c.node.UID) == 0 || addrsInRanges(&b, p.Ranges)&b.Claimable()&^b.Remembered() == 0
 }
 
-// markBlockFull caches the pool's part of a block as full, for a time that grows with total, the number of blocks
-// in the pool.
-func (c *claimer) markBlockFull(prefix netip.Prefix, p Pool, total uint64, held []lease.Pin) {
+// markBlockFull caches the pool's part of a block as full, for a time that grows with the number of blocks in the pool.
+func (c *claimer) markBlockFull(b *lease.Block, p Pool) {
+	total := newPoolBlockIterator(p.Ranges, "").totalBlocks
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pause := maxFullMarkTTL
 	if total < uint64(maxFullMarkTTL/fullMarkTTLPerPoolBlock) {
 		pause = fullMarkTTLPerPoolBlock * time.Duration(total)
 	}
-	c.full[keyOfPoolAndBlock(p, prefix)] = fullBlock{c.now().Add(pause), held}
+	c.full[keyOfPoolAndBlock(p, b.Prefix())] = fullBlock{c.now().Add(pause), pinsOfSinglePods(b), rememberedIn(b, p) != 0}
 }
 
 // findHeldAddr returns the lowest address of a pool that the last search saw pinned to a pod.

@@ -326,7 +326,7 @@ func TestNoPinBeforeTheJournalHasIt(t *testing.T) {
 			if _, err := a.tryAdd(w.Context(), w.member("web-0", a), p); err == nil {
 				w.Error("placed without a journal")
 			}
-		}, "Endpoint")
+		}, "Endpoint", "Remembering")
 	})
 }
 

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // endpointCache holds the SpiderEndpoint that a round has last read or written for each pod, so that
-// the rounds of one pod share one read.
+// the rounds of one pod share one read. They also share one of the identity's former addresses.
 //
 // No watch updates it. That is safe because an endpoint counts only with its pin, and because a write is guarded by
 // the cached version. After a failure, the caller forgets the pod.
@@ -21,6 +22,7 @@ type endpointCache struct {
 
 	mu       sync.Mutex
 	byPodUID map[string]lease.Endpoint
+	formers  map[string][]lease.Former
 }
 
 // fetch returns the endpoint of the request's pod from the cache, or else from the cluster. One that does not exist
@@ -38,6 +40,27 @@ func (c *endpointCache) fetch(ctx context.Context, r *Request) (lease.Endpoint, 
 	}
 	c.remember(r.Owner.PodUID, ep)
 	return ep, nil
+}
+
+// fetchFormers returns the former addresses of the request's identity. The list may be outdated, so a claim checks its block.
+func (c *endpointCache) fetchFormers(ctx context.Context, r *Request) ([]lease.Former, error) {
+	c.mu.Lock()
+	own, ok := c.formers[r.Owner.PodUID]
+	c.mu.Unlock()
+	if ok {
+		return own, nil
+	}
+	blocks, err := c.cluster.Remembering(ctx, r.Identity())
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range blocks {
+		own = append(own, slices.DeleteFunc(b.Formers, func(f lease.Former) bool { return !f.Identity.Same(r.Identity()) })...)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.formers[r.Owner.PodUID] = own
+	return own, nil
 }
 
 // write stores the endpoint of the request's pod. If the response is lost, the next attempt resolves that: either
@@ -68,4 +91,5 @@ func (c *endpointCache) forget(podUID string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.byPodUID, podUID)
+	delete(c.formers, podUID)
 }

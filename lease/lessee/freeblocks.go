@@ -65,7 +65,10 @@ func (c *claimer) claimFromListedBlocks(ctx context.Context, p Pool, waiting fun
 	total := 0
 	missing := func() int { return waiting() - c.stock.count(p) }
 	for _, b := range c.shuffleForNode(blocks) {
-		if addrsInRanges(&b, p.Ranges)&b.Claimable() == 0 {
+		if addrsInRanges(&b, p.Ranges)&b.Claimable()&^b.Remembered() == 0 {
+			if rememberedIn(&b, p) != 0 {
+				c.markBlockFull(&b, p)
+			}
 			continue
 		}
 		c.mu.Lock()

@@ -33,7 +33,7 @@ func TestUpdateThatIsRefusedAsInvalidIsNotRepeated(t *testing.T) {
 		w.costs(func() {
 			_, err := a.tryAdd(w.Context(), w.member("web-0", a), p)
 			w.wantErr(err, lease.ErrInvalid)
-		}, "Endpoint", "PutBlock")
+		}, "Endpoint", "Remembering", "PutBlock")
 
 		w.fault = once("PutBlock", 1, leasetest.Refused) // as by overload
 		a.add(w.member("web-1", a), p)

@@ -193,6 +193,14 @@ func (j *journal) flush() error {
 // flushOrPostpone is flush for changes that a crash may undo. [Lessee.DiskError] reports a failure.
 func (j *journal) flushOrPostpone() { _ = j.flush() }
 
+// checkDiskAfterFailure is [Lessee.CheckDisk] if the last write has failed.
+func (l *Lessee) checkDiskAfterFailure() error {
+	if l.DiskError() == nil {
+		return nil
+	}
+	return l.CheckDisk()
+}
+
 // CheckDisk writes the changes that the disk lacks, and finds out whether it takes further ones. Call it every few seconds.
 func (l *Lessee) CheckDisk() error {
 	err := l.journal.flush()

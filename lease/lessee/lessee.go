@@ -85,7 +85,7 @@ func New(c Config) (*Lessee, error) {
 		node: c.Node, cluster: c.Cluster, now: c.Now, coolDown: c.CoolDown, searches: c.Searches, lives: c.Lives,
 		cache:     &blockCache{nodeUID: c.Node.UID, blocks: map[netip.Prefix]cachedBlock{}},
 		waiters:   newWaitQueue(),
-		endpoints: endpointCache{cluster: c.Cluster, byPodUID: map[string]lease.Endpoint{}},
+		endpoints: endpointCache{cluster: c.Cluster, byPodUID: map[string]lease.Endpoint{}, formers: map[string][]lease.Former{}},
 		yieldLock: make(chan struct{}, 1),
 	}
 	var err error

@@ -46,7 +46,7 @@ func (l *Lessee) nodeIdentity(ifname string) lease.Identity {
 // lease is obtained as for a pod's static address.
 func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
 	id := l.nodeIdentity(ifname)
-	r := Round{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
+	r := Round{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}, isForNode: true}
 	if !l.stock.reserveIfFree(addr) {
 		err := l.claimStaticAddr(ctx, &r, addr)
 		if taken, ok := errors.AsType[*TakenError](err); ok {

@@ -27,10 +27,8 @@ func (e *ExhaustedError) Error() string {
 // free, the node leases more. If one family fails, no address stays reserved. A node that cannot record an
 // assignment picks nothing, because its pods would keep addresses from those of other nodes.
 func (l *Lessee) pickAddresses(ctx context.Context, r *Round, families [][]Pool) (picked []Entry, err error) {
-	if l.DiskError() != nil {
-		if err := l.CheckDisk(); err != nil {
-			return nil, err
-		}
+	if err := l.checkDiskAfterFailure(); err != nil {
+		return nil, err
 	}
 	defer func() {
 		if err != nil {

@@ -32,6 +32,9 @@ func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Round, got []Entry, m
 	if err == nil && r.IsEarly() && len(left) > 0 {
 		if r.ahead = len(found) == 0 && l.mayPlaceAhead(r); !r.ahead {
 			l.stock.unreserveAll(found)
+			if r.Holdings.Endpoint.Version == "" {
+				_, _ = l.formersOf(ctx, r) // This only saves the ADD a wait.
+			}
 			return nil, nil
 		}
 	}

@@ -31,12 +31,12 @@ func (n *node) prepare(p pod, pools ...lessee.Pool) {
 	}
 }
 
-func TestFirstPlacementCostsOneReadTwoWrites(t *testing.T) {
+func TestFirstPlacementCostsTwoReadsTwoWrites(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")
 		p := pool("p", 16, "10.0.0.0-10.0.0.15")
 		a.add(w.pod("warm", a), p)
-		w.costs(func() { a.add(w.member("web-0", a), p) }, "Endpoint", "PutBlock", "PutEndpoint")
+		w.costs(func() { a.add(w.member("web-0", a), p) }, "Endpoint", "Remembering", "PutBlock", "PutEndpoint")
 	})
 }
 

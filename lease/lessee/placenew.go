@@ -121,8 +121,8 @@ func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Round, addr netip.A
 }
 
 // pickAddrsToPin picks an address to pin for each IP family. The first choice is an address that an
-// earlier, failed attempt has journaled. The second is an unpinned address in the pod's SpiderEndpoint, and
-// the last is any free address.
+// earlier, failed attempt has journaled. The second is an unpinned address in the pod's SpiderEndpoint, the
+// third is a former address of the identity, and the last is any free address.
 func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Round, families [][]Pool) (picked []Entry, err error) {
 	var fresh [][]Pool
 	l.mu.Lock()
@@ -138,6 +138,9 @@ func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Round, families [][]Pool
 	var left [][]Pool
 	for _, pools := range fresh {
 		e, ok, err := l.pickFreeAddrFromEndpoint(ctx, r, pools)
+		if _, isStatic := r.staticAddrFor(pools); !ok && err == nil && !isStatic {
+			e, ok, err = l.pickFormerAddr(ctx, r, pools)
+		}
 		if err != nil {
 			l.stock.unreserveAll(picked)
 			return nil, err

@@ -46,7 +46,7 @@ func (r *Request) Identity() lease.Identity {
 func (r *Request) IsEarly() bool { return r.Container == "" }
 
 // Plan is the caller's decision about a request. For each IP family, the interface gets the first that works of Kept,
-// Chosen, and any free address of the pools in their order.
+// Chosen, a former address of its identity, and any free address of the pools in their order.
 type Plan struct {
 	// Kept is the ranking of the round's holdings ([lease.Holdings.Rank]).
 	Kept []lease.Candidate
@@ -58,6 +58,8 @@ type Plan struct {
 	// HeldFor is the owner, such as an IPAMClaim, to which the chosen addresses may be pinned for this pod
 	// and its successors. Its Kind is [lease.KindPod]. The zero value stands for the pod itself.
 	HeldFor lease.Identity
+	// Workloads are those that the pod belongs to. It may have a chosen address that one of them names.
+	Workloads []lease.Workload
 	// Families has the pools of each IP family, and Unserved the families that only a kept address can serve. If both
 	// are empty, the interface gets its kept addresses of all families.
 	Families [][]Pool

@@ -31,6 +31,8 @@ type Round struct {
 	pinning, ahead bool
 	// foundUnlisted is set once the round has found a pinned address that the SpiderEndpoint lacks.
 	foundUnlisted bool
+	// isForNode is set if an interface of the node has the address already ([Lessee.KeepOut]).
+	isForNode bool
 }
 
 // MaxRounds is how many rounds in a row may end in a conflict before the caller gives up.

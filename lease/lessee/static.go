@@ -14,15 +14,19 @@ import (
 // A pod may ask for a static address ([Plan.Chosen]). If the address is free, the pod's node leases it and
 // assigns it like any other. But another node may already have its lease, and only that node's journal knows
 // whether a pod uses it. So the address is pinned to the waiting pod ([lease.KindPod]), and no node assigns it to
-// another pod from then on. The other node ends its lease once the address is free there (yieldAddrsPinnedToPods).
+// another pod from then on. The other node ends its lease once the address is free there (yieldAddrsForOthers).
 // The pod's node then takes the lease over and removes the pin.
+//
+// An address that a workload names ([lease.Naming]) is only for that workload's pods, and for a pod that was in line before.
 
-// TakenError means that a requested static address is in use, or is pinned to someone else.
+// TakenError means that a requested static address is in use, or is kept for someone else.
 type TakenError struct {
 	Addr netip.Addr
 	// Holder is the owner of the address's pin, or the zero value if there is no pin. An owner of [lease.KindPod]
 	// is a pod that had the address before any node leased it, or that waits for it.
 	Holder lease.Identity
+	// NamedBy is set if another workload names the address.
+	NamedBy lease.Workload
 	// Node is the node that leases the address, the zero value for none.
 	Node lease.Node
 	// Entry is the journal's entry of the address. Its Addr is not valid if this node does not
@@ -38,6 +42,8 @@ func (e *TakenError) Error() string {
 		return fmt.Sprintf("%s is taken by %s", e.Addr, h)
 	case e.Entry.Addr.IsValid() && e.Entry.Pod != "":
 		return fmt.Sprintf("%s is taken: pod %s/%s has it", e.Addr, e.Entry.Namespace, e.Entry.PodName())
+	case h.Kind == lease.HolderNone && e.NamedBy != lease.Workload{}:
+		return fmt.Sprintf("%s is taken: it is kept for %s, which names it", e.Addr, e.NamedBy)
 	case h.IsPodOrIPAMClaim():
 		return fmt.Sprintf("%s is taken: it is kept for pod %s", e.Addr, h.Key())
 	case h.Kind == lease.HolderNode:
@@ -138,7 +144,8 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Round, addr netip.Addr)
 	taken := &TakenError{Addr: addr, Entry: entry}
 	got := false
 	err = l.blocks.update(ctx, lease.BlockOf(addr), func(b *lease.Block) error {
-		got = !entry.callsForPin() && b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
+		taken.NamedBy = r.otherWorkloadNaming(b, addr)
+		got = !entry.callsForPin() && taken.NamedBy == lease.Workload{} && b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
 		pin, _ := b.PinAt(addr)
 		taken.Holder = pin.Identity
 		taken.Node, _ = b.LesseeOf(addr)
@@ -159,6 +166,15 @@ func (l *Lessee) claimStaticAddr(ctx context.Context, r *Round, addr netip.Addr)
 	return taken
 }
 
+// otherWorkloadNaming returns the workload for which an address is kept from the round's pod, or the zero value.
+func (r *Round) otherWorkloadNaming(b *lease.Block, addr netip.Addr) lease.Workload {
+	w, _ := b.NamedBy(addr)
+	if pin, _ := b.PinAt(addr); r.isForNode || w.IsAmong(r.Workloads) || pin.Identity == r.waitingPodIdentity() {
+		return lease.Workload{}
+	}
+	return w
+}
+
 // removeWaitingPodPin removes the pin that kept a static address for the request's pod while the pod waited, if
 // there is such a pin. The caller has reserved the address.
 func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Round, addr netip.Addr) error {
@@ -169,16 +185,4 @@ func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Round, addr netip.A
 		return nil
 	}
 	return l.removePins(ctx, []lease.Pin{pin})
-}
-
-// yieldAddrsPinnedToPods begins to end the leases of unused addresses that are pinned to individual pods
-// ([lease.KindPod]), because this node cannot assign them to other pods. It only sets their state to Yielding.
-func (l *Lessee) yieldAddrsPinnedToPods() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for p := range l.cache.leasedPins() {
-		if p.Holder().IsPodOrIPAMClaim() && l.stock.isUnused(p.Addr) {
-			l.journal.set(Entry{Addr: p.Addr, Phase: PhaseYielding, State: Yielding, Since: l.now()})
-		}
-	}
 }

@@ -10,8 +10,8 @@ import (
 
 // stock knows which of this node's addresses are free, and hands each to one call at a time.
 //
-//   - An address is free if it is leased to this node, and is not pinned, in the journal or reserved. That is
-//     computed from cache and journal each time, so it cannot disagree with them.
+//   - An address is free if it is leased to this node, and is not pinned, named, remembered for a former holder,
+//     in the journal or reserved. That is computed from cache and journal each time, so it cannot disagree with them.
 //   - A call reserves an address that it is about to assign, and unreserves it when it has done so or has failed.
 //     Meanwhile no other call picks it, and it does not become free.
 //
@@ -30,7 +30,7 @@ type stock struct {
 func (s *stock) free() iter.Seq[netip.Addr] {
 	return func(yield func(netip.Addr) bool) {
 		for b, leased := range s.cache.leasedBlocks() {
-			for o := range (leased &^ b.Pinned()).Offsets() {
+			for o := range (leased &^ b.Pinned() &^ b.Named() &^ b.Remembered()).Offsets() {
 				if addr := b.Addr(o); s.isUnused(addr) && !yield(addr) {
 					return
 				}

@@ -30,7 +30,7 @@ func (l *Lessee) Tidy(ctx context.Context) error {
 	for _, addr := range l.addrsToReconcile() {
 		err = errors.Join(err, l.reconcileAddress(ctx, addr))
 	}
-	l.yieldAddrsPinnedToPods()
+	l.yieldAddrsForOthers()
 	return errors.Join(err, l.syncExternalHostPins(ctx), l.finishYields(ctx))
 }
 

@@ -33,7 +33,7 @@ func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 	}
 	// Another call may have read the block first, so that the cache does not show the loss.
 	_, err = l.restoreLeasesInBlock(ctx, prefix, func(e *Entry) bool {
-		usedWithoutLease := e.State == Assigned && !e.Moved && b.Claimable().Has(lease.Offset(e.Addr))
+		usedWithoutLease := e.State == Assigned && !e.Moved && b.Vacant().Has(lease.Offset(e.Addr))
 		return lost.Has(lease.Offset(e.Addr)) || usedWithoutLease
 	})
 	return err

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Free returns the addresses that this node leases and that are neither pinned nor in the journal.
+// Free returns the addresses that this node leases, and that any of its pods can get without a request.
 func (l *Lessee) Free() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,6 +33,20 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	}
 	l.mu.Unlock()
 	return l.finishYields(ctx)
+}
+
+// yieldAddrsForOthers begins to end the leases of unused addresses that are meant for a pod which may start on any
+// node: they are pinned to a single pod ([lease.KindPod]), named, or remembered. It only sets their state to Yielding.
+func (l *Lessee) yieldAddrsForOthers() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for b := range l.cache.leasedBlocks() {
+		for o := range (b.Yieldable(l.node.UID) & (b.Pinned() | b.Named() | b.Remembered())).Offsets() {
+			if addr := b.Addr(o); l.stock.isUnused(addr) {
+				l.journal.set(Entry{Addr: addr, Phase: PhaseYielding, State: Yielding, Since: l.now()})
+			}
+		}
+	}
 }
 
 // finishYields ends the leases of all Yielding addresses. Only one call runs at a time. Otherwise one call

@@ -19,7 +19,7 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
-    - description: Number of addresses without lease and pin.
+    - description: Number of addresses that are not leased, pinned or named.
       jsonPath: .spec.summary.free
       name: FREE
       type: integer
@@ -81,6 +81,45 @@ spec:
                     == (cidr(self).ip().family() == 4 ? 28 : 124)'
                 - message: cidr cannot be changed
                   rule: self == oldSelf
+              former:
+                description: |-
+                  Former lists the addresses whose pins were removed in the last hour. They
+                  are free, and their former holders get them first.
+                items:
+                  description: FormerPin is a pin that was removed because its pod
+                    was no longer wanted.
+                  properties:
+                    address:
+                      description: Address is the released address.
+                      maxLength: 39
+                      type: string
+                    interface:
+                      description: Interface is the interface that had the address.
+                      maxLength: 15
+                      type: string
+                    kind:
+                      description: Kind is as in a pin.
+                      maxLength: 63
+                      type: string
+                    pod:
+                      description: Pod was the owner of the address, as namespace/name.
+                      maxLength: 317
+                      type: string
+                    released:
+                      description: Released is when the pin was removed.
+                      format: date-time
+                      type: string
+                  required:
+                  - address
+                  - interface
+                  - pod
+                  - released
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - address
+                x-kubernetes-list-type: map
               leases:
                 description: |-
                   Leases are the rights of nodes to assign addresses of the block to pods.
@@ -120,6 +159,36 @@ spec:
                 type: array
                 x-kubernetes-list-map-keys:
                 - nodeUID
+                x-kubernetes-list-type: map
+              named:
+                description: |-
+                  Named lists the addresses that workloads name. Only the pods of that
+                  workload get such an address.
+                items:
+                  description: NamedAddress keeps one address for the workload whose
+                    pods ask for it.
+                  properties:
+                    address:
+                      description: Address is the named address.
+                      maxLength: 39
+                      type: string
+                    kind:
+                      description: Kind is the kind of the workload, such as StatefulSet.
+                      maxLength: 253
+                      type: string
+                    workload:
+                      description: Workload is the workload, as namespace/name.
+                      maxLength: 317
+                      type: string
+                  required:
+                  - address
+                  - kind
+                  - workload
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - address
                 x-kubernetes-list-type: map
               pins:
                 description: |-
@@ -177,8 +246,8 @@ spec:
                   never read it.
                 properties:
                   free:
-                    description: Free is the number of addresses without lease and
-                      pin.
+                    description: Free is the number of addresses that are not leased,
+                      pinned or named.
                     format: int32
                     type: integer
                   leases:

@@ -84,7 +84,8 @@ delete objects. So an agent changes only the labels and annotations that are its
 {{- define "holdfast.policyMetadataRule" -}}
 - expression: |-
     variables.labels.all(m, m.all(k, variables.labels[0][?k] == variables.labels[1][?k] ||
-      k.startsWith('lessee.holdfast.dev/') || k in ['room.holdfast.dev/region', 'routes.holdfast.dev/addresses'])) &&
+      k.startsWith('lessee.holdfast.dev/') || k.startsWith('former.holdfast.dev/') ||
+      k in ['room.holdfast.dev/region', 'routes.holdfast.dev/addresses'])) &&
     variables.annotations.all(m, m.all(k, variables.annotations[0][?k] == variables.annotations[1][?k] ||
       k in ['holdfast.dev/write', 'holdfast.dev/history', 'k8s.v1.cni.cncf.io/network-status'])) &&
     variables.metadata[1].?finalizers.orValue([]).all(f, f in variables.metadata[0].?finalizers.orValue([]))
@@ -196,6 +197,16 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
             has(was.bearers) && (string(p.bearers) + ' ').startsWith(string(was.bearers) + ' ')))
       reason: Forbidden
       message: an agent removes no bearer from a pin, and calls no list of bearers complete, unless its node leases the address.
+    - expression: variables.specs[0].?named.orValue([]) == variables.specs[1].?named.orValue([])
+      reason: Forbidden
+      message: only the controller keeps an address for a workload.
+    - expression: |-
+        variables.specs[0].?former.orValue([]) == variables.specs[1].?former.orValue([]) ||
+        variables.specs[1].?former.orValue([]).all(f, f in variables.specs[0].?former.orValue([])) &&
+        variables.specs[0].?former.orValue([]).all(f, f in variables.specs[1].?former.orValue([]) ||
+          variables.own[1].contains({{ include "holdfast.digit" "f.address" }}))
+      reason: Forbidden
+      message: an agent adds no former holder, and removes only those of addresses that its node leases.
     # An agent that cannot read a block uses none of its addresses.
     - expression: |-
         variables.own[1].size() == variables.digits.filter(d, variables.own[1].contains(d)).size() &&

@@ -8,6 +8,10 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // address, with each colon replaced by a dash. Otherwise the value is empty.
 const LesseeLabelPrefix = "lessee.holdfast.dev/"
 
+// FormerLabelPrefix, followed by a hash of a name, is the key of a label that an IPBlock carries for each name in
+// spec.former. A name that returns finds its blocks by it.
+const FormerLabelPrefix = "former.holdfast.dev/"
+
 // RoutedLabel marks a block with addresses that are routed through the nodes of their pods. The value lists
 // the offset of each such address in the block as a hexadecimal digit: "0123f" for 10.6.168.96 to .99 and
 // .111.
@@ -21,7 +25,7 @@ const RoutedLabel = "routes.holdfast.dev/addresses"
 // +kubebuilder:validation:XValidation:rule="self.spec.cidr.contains(':') ? self.metadata.name.matches('^([0-9a-f]{4}-){8}124$') && string(cidr(self.metadata.name.substring(0, 39).replace('-', ':') + '/124')) == self.spec.cidr : self.metadata.name == self.spec.cidr.replace('/', '-')",fieldPath=".spec.cidr",message="the name must be the cidr, as in 10.6.168.96-28; an IPv6 address with all its digits"
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=ipblocks,singular=ipblock,scope=Cluster,shortName=ipb,categories=holdfast
-// +kubebuilder:printcolumn:name="FREE",type=integer,JSONPath=`.spec.summary.free`,description="Number of addresses without lease and pin."
+// +kubebuilder:printcolumn:name="FREE",type=integer,JSONPath=`.spec.summary.free`,description="Number of addresses that are not leased, pinned or named."
 // +kubebuilder:printcolumn:name="LEASES",type=string,JSONPath=`.spec.summary.leases`,description="Each node with the last part of its leased addresses."
 // +kubebuilder:printcolumn:name="PINS",type=string,JSONPath=`.spec.summary.pins`,description="The last part of each pinned address, with its pod."
 // +kubebuilder:printcolumn:name="CIDR",type=string,JSONPath=`.spec.cidr`,priority=10,description="The block's addresses."
@@ -68,6 +72,22 @@ type IPBlockSpec struct {
 	// +listMapKey=address
 	// +kubebuilder:validation:MaxItems=16
 	Pins []Pin `json:"pins,omitempty"`
+
+	// Named lists the addresses that workloads name. Only the pods of that
+	// workload get such an address.
+	// +optional
+	// +listType=map
+	// +listMapKey=address
+	// +kubebuilder:validation:MaxItems=16
+	Named []NamedAddress `json:"named,omitempty"`
+
+	// Former lists the addresses whose pins were removed in the last hour. They
+	// are free, and their former holders get them first.
+	// +optional
+	// +listType=map
+	// +listMapKey=address
+	// +kubebuilder:validation:MaxItems=16
+	Former []FormerPin `json:"former,omitempty"`
 
 	// Summary is a short form of leases and pins for `kubectl get`. Agents
 	// never read it.
@@ -129,9 +149,48 @@ type Pin struct {
 	Bearers string `json:"bearers,omitempty"`
 }
 
+// NamedAddress keeps one address for the workload whose pods ask for it.
+type NamedAddress struct {
+	// Address is the named address.
+	// +required
+	// +kubebuilder:validation:MaxLength=39
+	Address string `json:"address"`
+	// Kind is the kind of the workload, such as StatefulSet.
+	// +required
+	// +kubebuilder:validation:MaxLength=253
+	Kind string `json:"kind"`
+	// Workload is the workload, as namespace/name.
+	// +required
+	// +kubebuilder:validation:MaxLength=317
+	Workload string `json:"workload"`
+}
+
+// FormerPin is a pin that was removed because its pod was no longer wanted.
+type FormerPin struct {
+	// Address is the released address.
+	// +required
+	// +kubebuilder:validation:MaxLength=39
+	Address string `json:"address"`
+	// Pod was the owner of the address, as namespace/name.
+	// +required
+	// +kubebuilder:validation:MaxLength=317
+	Pod string `json:"pod"`
+	// Interface is the interface that had the address.
+	// +required
+	// +kubebuilder:validation:MaxLength=15
+	Interface string `json:"interface"`
+	// Kind is as in a pin.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Kind string `json:"kind,omitempty"`
+	// Released is when the pin was removed.
+	// +required
+	Released metav1.Time `json:"released"`
+}
+
 // Summary is a short form of a block. Addresses have only their last part.
 type Summary struct {
-	// Free is the number of addresses without lease and pin.
+	// Free is the number of addresses that are not leased, pinned or named.
 	// +required
 	Free int32 `json:"free"`
 	// Leases has each node with its addresses: "worker-1:101-104 worker-2:105".

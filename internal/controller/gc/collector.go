@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/internal/ipam/keep"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -65,8 +66,8 @@ type BlockCleanupResult struct {
 // A pin whose lookup fails is kept. The error is returned together with the result for the other pins.
 //
 // Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
-// pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. A block
-// without leases and pins is deleted. A missing block is not an error.
+// pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. The block
+// remembers the holder of a removed pin if its name may return. A block that records nothing is deleted. A missing block is not an error.
 func (c *Collector) RemoveUnneededPins(ctx context.Context, name string, suspect func(lease.Pin) bool) (BlockCleanupResult, error) {
 	b, err := c.Cluster.Block(ctx, name)
 	if errors.Is(err, lease.ErrNotFound) {
@@ -103,10 +104,10 @@ func (c *Collector) RemoveUnneededPins(ctx context.Context, name string, suspect
 
 // markPinsReleasing is the first step of removing pins. It sets Releasing on each pin whose verdict is to remove
 // it, and writes the block. It reports whether it marked any pin. If so, it replaces b with the stored block.
-func (c *Collector) markPinsReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]keep.Verdict) (bool, error) {
+func (c *Collector) markPinsReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinVerdict) (bool, error) {
 	fresh := false
 	for _, p := range pins {
-		if p.Releasing || verdicts[p] != keep.Released {
+		if p.Releasing || verdicts[p].Verdict != keep.Released {
 			continue
 		}
 		if err := b.MarkReleasing(p.Addr, p.Identity); err != nil {
@@ -138,10 +139,10 @@ func pinsMarkedReleasing(b *lease.Block, pins []lease.Pin) []lease.Pin {
 // still unneeded, unmarks the other pins, and writes the block. The verdicts must come from reads made after
 // the marks were stored. The write also keeps an earlier update, whose response was lost, from taking effect
 // later.
-func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]keep.Verdict) (BlockCleanupResult, error) {
+func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinVerdict) (BlockCleanupResult, error) {
 	var done BlockCleanupResult
 	for _, p := range pins {
-		if verdicts[p] == keep.UntilPodEnds {
+		if verdicts[p].Verdict == keep.UntilPodEnds {
 			done.Waiting = append(done.Waiting, p)
 		}
 	}
@@ -151,12 +152,15 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 	}
 	for _, p := range marked {
 		step := b.Unmark
-		if verdicts[p] == keep.Released {
+		if verdicts[p].Verdict == keep.Released {
 			step = b.Unpin
 			done.Removed = append(done.Removed, p)
 		}
 		if err := step(p.Addr, p.Identity); err != nil {
 			return BlockCleanupResult{}, err
+		}
+		if verdicts[p] == (pinVerdict{keep.Released, true}) {
+			b.Remember(p, time.Now())
 		}
 	}
 	if err := c.pinToHeirs(ctx, b, done.Removed); err != nil {
@@ -168,12 +172,18 @@ func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins [
 	return done, nil
 }
 
+type pinVerdict struct {
+	keep.Verdict
+	// mayReturn is set if the name is no longer wanted. One that is wanted has given the address up.
+	mayReturn bool
+}
+
 // decidePinRemovals decides by quorum reads whether to keep or remove each of the given pins of b. A pin is
 // kept if its pod or virtual machine cannot be looked up, because the address may be in use.
-func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]keep.Verdict, error) {
-	verdicts := make(map[lease.Pin]keep.Verdict, len(pins))
+func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]pinVerdict, error) {
+	verdicts := make(map[lease.Pin]pinVerdict, len(pins))
 	for _, p := range pins {
-		verdicts[p] = keep.Wanted
+		verdicts[p] = pinVerdict{Verdict: keep.Wanted}
 	}
 	var errs []error
 	for _, l := range c.lookUpPinOwners(ctx, pins) {
@@ -181,7 +191,7 @@ func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins 
 		for _, p := range pins {
 			if ownerOf(p) == l.owner && l.err == nil {
 				lessee, _ := b.LesseeOf(p.Addr)
-				verdicts[p] = keep.Decide(p, lessee.Name, l.Facts)
+				verdicts[p] = pinVerdict{keep.Decide(p, lessee.Name, l.Facts), !l.IsWanted(p.Identity.Pod)}
 			}
 		}
 	}

@@ -21,6 +21,7 @@
 //	owner.go      the owner of a pod is not a StatefulSet
 //	kinds.go      an address belongs to an object, such as a virtual machine
 //	request.go    an endpoint still awaits its first pod
+//	former.go     a block has remembered the holder of a released address for long enough
 //	restore.go    an endpoint is deleted although its addresses are in use
 //
 // finalizer.go has a small duty of its own for endpoints.
@@ -231,6 +232,7 @@ func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
 
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	r.enqueueBlock(is, 0)
+	r.enqueueExpiry(is)
 	for _, p := range is.Block.Pins { // A pin may reach the cache later than its endpoint.
 		if e, ok := r.Endpoints.Get(p.Holder().Key()); ok && p.Holder().Kind == lease.HolderPodName {
 			r.enqueueIfRetentionOutdated(e)

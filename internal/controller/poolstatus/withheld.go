@@ -26,6 +26,8 @@ type unreleasedAddressCounts struct {
 	// retained counts the addresses that a StatefulSet's retention policy keeps for pods that it no longer
 	// runs. Both maps are keyed by kind and name.
 	owners, retained map[string]int
+	// named counts the addresses without a pin that each workload names.
+	named map[string]int
 	// mayBeAbandoned is set if an address is kept until its owner is deleted, although the pod may never
 	// return.
 	mayBeAbandoned bool
@@ -39,7 +41,7 @@ type unreleasedAddressCounts struct {
 // IPBlock of every part of addrs, which is slow for a large pool. So it is called only if all addresses are
 // leased or pinned, and all these IPBlocks exist.
 func (r *reconciler) countUnreleasedAddresses(addrs *netipx.IPSet) unreleasedAddressCounts {
-	w := unreleasedAddressCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
+	w := unreleasedAddressCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}, named: map[string]int{}}
 	for prefix := range ipblock.BlocksOverlapping(addrs) {
 		b, ok := r.Blocks.Get(lease.Name(prefix))
 		if !ok {
@@ -51,6 +53,11 @@ func (r *reconciler) countUnreleasedAddresses(addrs *netipx.IPSet) unreleasedAdd
 				if exists && !cluster.IsKubeletReporting(node) && addrs.Contains(b.Block.Addr(offset)) {
 					w.unresponsiveNodes[l.Node.Name]++
 				}
+			}
+		}
+		for _, n := range b.Block.Namings {
+			if _, isPinned := b.Block.PinAt(n.Addr); !isPinned && addrs.Contains(n.Addr) {
+				w.named[n.Workload.String()]++
 			}
 		}
 		for _, p := range b.Block.Pins {
@@ -112,6 +119,10 @@ func (w unreleasedAddressCounts) String() string {
 	if len(w.retained) > 0 {
 		total, top := summarizeCounts(w.retained)
 		texts = append(texts, fmt.Sprintf("%d retained without a pod, for %s: delete their SpiderEndpoints to release them", total, top))
+	}
+	if len(w.named) > 0 {
+		total, top := summarizeCounts(w.named)
+		texts = append(texts, fmt.Sprintf("%d named by %s: take them out of the pod template to release them", total, top))
 	}
 	if w.singlePods > 0 {
 		texts = append(texts, fmt.Sprintf("%d kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)", w.singlePods))

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/naming"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -39,6 +40,10 @@ const (
 	IndexBlocksByPod = "pod"
 	// IndexBlocksByNodeUID indexes blocks by the UIDs of the nodes that lease addresses in them.
 	IndexBlocksByNodeUID = "lessee"
+	// IndexBlocksByWorkload indexes blocks by the workloads for which they keep addresses, and IndexEndpointsByStableOwner
+	// indexes the SpiderEndpoints of operators' pods by [StableOwnerOf]. The keys are from [lease.Workload.String].
+	IndexBlocksByWorkload       = "workload"
+	IndexEndpointsByStableOwner = "owner"
 	// IndexEndpointsByPool indexes SpiderEndpoints by the pools that their addresses came from.
 	IndexEndpointsByPool = "pool"
 	// IndexEndpointsByBlock indexes SpiderEndpoints by the names of the IPBlocks that their pods' addresses are in.
@@ -80,10 +85,11 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
 		Endpoints: watch.NewDecodingInformer(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
-				IndexEndpointsByPool:       func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
-				IndexEndpointsByBlock:      blocksOfEndpoint,
-				IndexRequestingEndpoints:   indexIfRequesting,
-				IndexRequestsByStatefulSet: awaitedStatefulSet,
+				IndexEndpointsByPool:        func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexEndpointsByBlock:       blocksOfEndpoint,
+				IndexEndpointsByStableOwner: stableOwners,
+				IndexRequestingEndpoints:    indexIfRequesting,
+				IndexRequestsByStatefulSet:  awaitedStatefulSet,
 			}}),
 		StatefulSets: watch.NewDecodingInformer(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{}, decodeStatefulSet,
 			watch.Options[*StatefulSet]{Resync: interval}),
@@ -142,6 +148,7 @@ func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Durat
 			IndexBlocksByStatefulSet: pinnedStatefulSets,
 			IndexBlocksByPod:         pinnedPods,
 			IndexBlocksByNodeUID:     leasingNodeUIDs,
+			IndexBlocksByWorkload:    namingWorkloads,
 		}})
 }
 
@@ -206,6 +213,25 @@ func pinnedStatefulSets(b *ipblock.Object) (sets []string, _ error) {
 		}
 	}
 	return sets, nil
+}
+
+func namingWorkloads(b *ipblock.Object) (workloads []string, _ error) {
+	for _, n := range b.Block.Namings {
+		workloads = append(workloads, n.Workload.String())
+	}
+	return workloads, nil
+}
+
+// StableOwnerOf returns the owner with which the endpoint of an operator's pod ends.
+func StableOwnerOf(e *holder.Endpoint) lease.Workload {
+	return naming.Workload(e.Record.EndsWith.Kind, e.Namespace, e.Record.EndsWith.Name)
+}
+
+func stableOwners(e *holder.Endpoint) ([]string, error) {
+	if e.Record.EndsWith.Kind == "" {
+		return nil, nil
+	}
+	return []string{StableOwnerOf(e).String()}, nil
 }
 
 func leasingNodeUIDs(b *ipblock.Object) (uids []string, _ error) {

@@ -94,7 +94,7 @@ func TestCacheOutlivesAPanicInEachCallbackAndAnUndecodedBlockIsTaken(t *testing.
 		if cached, indexed := len(blocks.All()), len(blocks.By("all", "")); cached != 5 || indexed != 4 || handled != 4 || guard.Count() != 4 {
 			t.Errorf("%d blocks are cached, %d indexed and %d handled, with %d panics", cached, indexed, handled, guard.Count())
 		}
-		if b, ok := blocks.Get("decode"); !ok || b.Empty() || b.LeasedOrPinned() != 1<<lease.Size-1 {
+		if b, ok := blocks.Get("decode"); !ok || b.Empty() || b.Taken() != 1<<lease.Size-1 {
 			t.Errorf("a block that was not decoded has free addresses: %+v", b)
 		}
 	})

@@ -172,8 +172,11 @@ func (p *AwaitedPinner) findCachedHolder(e *holder.Endpoint, want survey.Request
 		return lease.Holder{}
 	}
 	_, leased := b.Block.LesseeOf(want.Addr)
+	namer, isNamed := b.Block.NamedInOtherNamespace(want.Addr, e.Namespace)
 	if pin, pinned := b.Block.PinAt(want.Addr); pin.Releasing {
 		return lease.Holder{}
+	} else if !pinned && isNamed {
+		return namer.Holder()
 	} else if pinned || !leased {
 		return pin.Holder()
 	}

@@ -74,7 +74,9 @@ func (c *Client) PutBlock(ctx context.Context, b lease.Block) (lease.Block, erro
 	} else {
 		err = c.blockClient(b.Name()).update(ctx, mergePatch{
 			Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteNonceAnnotation()},
-			Spec:     blockSpecPatch{CIDR: spec.CIDR, Leases: spec.Leases, Pins: spec.Pins, Summary: blockSummaryPatch(spec.Summary)},
+			Spec: blockSpecPatch{
+				CIDR: spec.CIDR, Leases: spec.Leases, Pins: spec.Pins, Named: spec.Named, Former: spec.Former, Summary: blockSummaryPatch(spec.Summary),
+			},
 		}, &stored)
 	}
 	if err != nil {
@@ -86,10 +88,12 @@ func (c *Client) PutBlock(ctx context.Context, b lease.Block) (lease.Block, erro
 // blockSpecPatch is an IPBlockSpec for a merge patch. It encodes empty values, because the patch
 // leaves omitted ones unchanged.
 type blockSpecPatch struct {
-	CIDR    string            `json:"cidr"`
-	Leases  []v1alpha1.Lease  `json:"leases"`
-	Pins    []v1alpha1.Pin    `json:"pins"`
-	Summary blockSummaryPatch `json:"summary"`
+	CIDR    string                  `json:"cidr"`
+	Leases  []v1alpha1.Lease        `json:"leases"`
+	Pins    []v1alpha1.Pin          `json:"pins"`
+	Named   []v1alpha1.NamedAddress `json:"named"`
+	Former  []v1alpha1.FormerPin    `json:"former"`
+	Summary blockSummaryPatch       `json:"summary"`
 }
 
 type blockSummaryPatch struct {
@@ -124,16 +128,27 @@ func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Blo
 	if err != nil {
 		return nil, fmt.Errorf("list blocks that have addresses left: %w", err)
 	}
-	var roomy []lease.Block
+	return validBlocks(list), nil
+}
+
+// Remembering implements [lease.Cluster]. The list is a quorum read, because the name may return at once.
+func (c *Client) Remembering(ctx context.Context, id lease.Identity) ([]lease.Block, error) {
+	list, err := c.crdClients.IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: formerLabel(id)})
+	if err != nil {
+		return nil, fmt.Errorf("list the blocks with former addresses of %s: %w", id.Holder(), err)
+	}
+	return validBlocks(list), nil
+}
+
+// validBlocks skips the invalid blocks of a list. It caches no labels, because the caller reads a block again before it
+// leases addresses from it.
+func validBlocks(list *v1alpha1.IPBlockList) (valid []lease.Block) {
 	for i := range list.Items {
-		// Invalid blocks are skipped. The listed labels may be stale, so they are not cached. The caller
-		// reads a block again before it leases addresses from it.
-		b, err := ipblock.Decode(&list.Items[i])
-		if err == nil && list.Items[i].DeletionTimestamp == nil {
-			roomy = append(roomy, b)
+		if b, err := ipblock.Decode(&list.Items[i]); err == nil && list.Items[i].DeletionTimestamp == nil {
+			valid = append(valid, b)
 		}
 	}
-	return roomy, nil
+	return valid
 }
 
 // UpdateBlock reads a block, applies edit, and writes the block back. It retries for up to a minute, unless

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -25,6 +26,8 @@ type blockLabels struct {
 	// lessees maps the UID of each node that leases addresses of the block to the value of that node's label.
 	lessees map[string]string
 	routed  lease.Set
+	// former has the keys of the labels for former holders.
+	former []string
 }
 
 // hasFreeAddressesLabel marks an IPBlock that has addresses left for a node to lease. The value names the block's
@@ -32,11 +35,18 @@ type blockLabels struct {
 // label may have free addresses too, but a list by label does not find it.
 const hasFreeAddressesLabel = "room.holdfast.dev/region"
 
+// formerLabel returns the key of the label of the blocks that remember an identity. A name is too long for a key.
+func formerLabel(id lease.Identity) string {
+	return v1alpha1.FormerLabelPrefix + application.Hash(id.WithoutInterface().String())[:32]
+}
+
 func (m *blockLabelCache) put(stored *v1alpha1.IPBlock) {
 	seen := blockLabels{version: stored.ResourceVersion, routed: ipblock.RoutedAddressesFromLabels(stored.Labels), lessees: map[string]string{}}
 	for label, value := range stored.Labels {
 		if uid, ok := strings.CutPrefix(label, v1alpha1.LesseeLabelPrefix); ok {
 			seen.lessees[uid] = value
+		} else if strings.HasPrefix(label, v1alpha1.FormerLabelPrefix) {
+			seen.former = append(seen.former, label)
 		}
 	}
 	m.mu.Lock()
@@ -86,11 +96,17 @@ func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[strin
 }
 
 // buildLabelPatch returns the merge patch that turns a block's current labels into those that b needs: one for each
-// node that has a lease in b, and those for free and for routed addresses.
+// node that has a lease in b and for each former holder, and those for free and for routed addresses.
 func (c *Client) buildLabelPatch(b *lease.Block, current blockLabels) map[string]*string {
 	labels := map[string]*string{hasFreeAddressesLabel: nil}
 	if b.Claimable() != 0 {
 		labels[hasFreeAddressesLabel] = new(lease.Name(lease.RegionOf(b.Prefix())))
+	}
+	for _, label := range current.former {
+		labels[label] = nil
+	}
+	for _, f := range b.Formers {
+		labels[formerLabel(f.Identity)] = new("")
 	}
 	for uid := range current.lessees {
 		labels[v1alpha1.LesseeLabelPrefix+uid] = nil

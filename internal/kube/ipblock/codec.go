@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -35,6 +37,15 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 			Bearers: string(p.Bearers),
 		})
 		pins = append(pins, formatLastAddressGroup(p.Addr)+"="+pod)
+	}
+	for _, n := range b.Namings {
+		spec.Named = append(spec.Named, v1alpha1.NamedAddress{Address: n.Addr.String(), Kind: n.Workload.Kind, Workload: n.Workload.Holder().Key()})
+	}
+	for _, f := range b.Formers {
+		spec.Former = append(spec.Former, v1alpha1.FormerPin{
+			Address: f.Addr.String(), Pod: f.Identity.Namespace + "/" + f.Identity.Pod, Interface: f.Identity.Interface, Kind: f.Identity.Kind,
+			Released: metav1.NewTime(f.Since),
+		})
 	}
 	spec.Summary.Leases = strings.Join(leases, " ")
 	spec.Summary.Pins = strings.Join(pins, " ")
@@ -99,6 +110,19 @@ func Decode(stored *v1alpha1.IPBlock) (lease.Block, error) {
 		}
 		b.Pins = append(b.Pins, pin)
 	}
+	// These two lists prove no use of an address. So an element that a hand has spoilt is dropped, and the block stays valid.
+	for _, n := range stored.Spec.Named {
+		if addr, err := parseAddr(n.Address); err == nil && prefix.Contains(addr) {
+			namespace, name, _ := strings.Cut(n.Workload, "/")
+			b.Namings = append(b.Namings, lease.Naming{Addr: addr, Workload: lease.Workload{Kind: n.Kind, Namespace: namespace, Name: name}})
+		}
+	}
+	for _, f := range stored.Spec.Former {
+		if pin, err := decodePin(v1alpha1.Pin{Address: f.Address, Pod: f.Pod, Interface: f.Interface, Kind: f.Kind}); err == nil && prefix.Contains(pin.Addr) {
+			b.Remember(pin, f.Released.Time)
+		}
+	}
+	slices.SortFunc(b.Namings, func(x, y lease.Naming) int { return x.Addr.Compare(y.Addr) })
 	slices.SortFunc(b.Leases, func(x, y lease.Lease) int { return strings.Compare(x.Node.UID, y.Node.UID) })
 	slices.SortFunc(b.Pins, func(x, y lease.Pin) int { return x.Addr.Compare(y.Addr) })
 	return b, b.Validate()

@@ -53,14 +53,14 @@ func (o *Object) Prefix() netip.Prefix {
 	return prefix
 }
 
-// Empty reports whether the block has neither leases nor pins.
+// Empty reports whether the block records nothing.
 func (o *Object) Empty() bool { return o.Err == nil && o.Block.Empty() }
 
-// LeasedOrPinned returns the block's addresses that no node can newly lease, because they are already leased or
-// pinned. If the IPBlock is invalid, all its addresses count as taken.
-func (o *Object) LeasedOrPinned() lease.Set {
+// Taken returns the block's addresses that no node can claim, because they are leased, pinned or named. If the IPBlock
+// is invalid, all its addresses count as taken.
+func (o *Object) Taken() lease.Set {
 	if o.Err != nil {
-		return 1<<lease.Size - 1
+		return lease.WholeBlock
 	}
-	return o.Block.Leased() | o.Block.Pinned()
+	return ^o.Block.Claimable()
 }

@@ -23,12 +23,12 @@ func TestTakenIsLeasedOrPinnedOrAllOfAnInvalidBlock(t *testing.T) {
 			{Address: "10.6.168.111", Pod: "default/web-1", Interface: "eth0"},
 		},
 	}}
-	if got := DecodeForCache(stored).LeasedOrPinned().String(); got != "5-7,9,15" {
+	if got := DecodeForCache(stored).Taken().String(); got != "5-7,9,15" {
 		t.Errorf("taken %s, want 5-7,9,15", got)
 	}
 	stored.Spec.Leases[1].Addresses = []string{"10.6.168.101"} // leased twice
 	o := DecodeForCache(stored)
-	if got := o.LeasedOrPinned().Len(); o.Err == nil || o.Empty() || got != lease.Size {
+	if got := o.Taken().Len(); o.Err == nil || o.Empty() || got != lease.Size {
 		t.Errorf("error %v, %d addresses taken, want all of an invalid block", o.Err, got)
 	}
 }

@@ -268,12 +268,15 @@ func (f *Feature) findHolder(ctx context.Context, r *lessee.Request, addr netip.
 	}
 	pin, pinned := b.PinAt(addr)
 	node, leased := b.LesseeOf(addr)
+	namer, isNamed := b.NamedInOtherNamespace(addr, r.Namespace)
 	mayKeep := r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lessee.Entry) bool { return !e.Sticky })
 	switch {
 	case b.IsPinnedTo(addr, r.Identity()) && mayKeep:
 		return presentHolder{isKeptForPod: true}, nil
 	case pinned && pin.Identity != r.Identity().Waiting():
 		return presentHolder{obstacle: pin.Holder().String() + " has it"}, nil
+	case !pinned && isNamed:
+		return presentHolder{obstacle: namer.String() + " names it"}, nil
 	case !leased:
 		return none, nil
 	}

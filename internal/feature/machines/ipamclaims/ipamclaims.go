@@ -210,6 +210,7 @@ func (h *Pinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Blo
 				continue
 			}
 			open, err := access.NamespaceMayUse(ctx, ipamClaim.Namespace, addr)
+			namer, isNamed := b.NamedInOtherNamespace(addr, ipamClaim.Namespace)
 			switch {
 			case err != nil:
 				return pinDiff{}, err
@@ -217,6 +218,8 @@ func (h *Pinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Blo
 				if d.refuse(ipamClaim, addr, "its pool is closed to this namespace"); isOwn {
 					d.forbidden = append(d.forbidden, want)
 				}
+			case !pinned && isNamed:
+				d.refuse(ipamClaim, addr, namer.String()+" names it")
 			case !pinned:
 				d.missing = append(d.missing, want)
 			case !isOwn:

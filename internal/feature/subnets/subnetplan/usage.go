@@ -153,7 +153,7 @@ func isRetained(h *heldAddress) bool { return identity.RetentionAnnotationsOf(h.
 // TakenIn returns the addresses of a block that are leased or pinned. All addresses of an invalid block count.
 func TakenIn(b *ipblock.Object) Set {
 	if b.Err == nil {
-		return Union(addressesAt(&b.Block, b.LeasedOrPinned()))
+		return Union(addressesAt(&b.Block, b.Taken()))
 	}
 	if prefix, err := lease.ParseName(b.Name); err == nil {
 		return Set{netipx.RangeOfPrefix(prefix)}
