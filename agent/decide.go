@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/agentapi"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/naming"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -18,6 +19,7 @@ import (
 //
 //	kept    an address that is pinned to the pod's identity, in the order of [selection.Heir.Rank]
 //	chosen  a static address, or one that a feature offers
+//	former  an address that the identity had until it was released (package lessee)
 //	new     any free address of the selected pools
 //
 // A chosen address leaves no other candidate but a kept address, and a binding one not even that. After an error, the
@@ -52,6 +54,10 @@ func (a *Agent) decide(ctx context.Context, x *addition, f facts) (d *agentapi.D
 func staticPlan(x *agentapi.Addition) (p lessee.Plan) {
 	for _, s := range x.Static {
 		p.Chosen = append(p.Chosen, s.Addr)
+	}
+	if len(p.Chosen) > 0 {
+		network, _ := x.In.Network() // An unknown network names no address.
+		p.Workloads = naming.WorkloadsOf(x.Pod, network)
 	}
 	p.OnlyChosen = selection.OverrideKeptAddresses(x.Pod, x.Static)
 	if len(x.In.IPAMClaim.IPs) > 0 {

@@ -61,10 +61,10 @@ func subnetRightsClaims(t *testing.T, c *chart) {
 			}
 		}
 	})
-	claim(t, "without automatic pools no role may delete pools or watch their workloads", func(t *testing.T) {
+	claim(t, "without automatic pools no role may delete pools, or watch workloads for them", func(t *testing.T) {
 		for _, off := range []string{noSubnets, noAutomaticPools} {
 			absent(t, rolesThatMay("delete", spiderpool, "spiderippools"), c.render(t, off), c.render(t))
-			absent(t, rolesThatMay("watch", "batch", "cronjobs"), c.render(t, off), c.render(t))
+			absent(t, rolesThatMay("watch", "batch", "cronjobs"), c.render(t, off, "spiderpoolController.watchWorkloads.enabled=false"), c.render(t))
 			absent(t, rolesThatMay("watch", "apps.kruise.io", "clonesets"), c.render(t, off), c.render(t))
 		}
 	})

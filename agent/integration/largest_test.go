@@ -137,7 +137,7 @@ func (r *scene) startAllDuties() <-chan http.Handler {
 	settings, webhook := daemon.DefaultConfig(), make(chan http.Handler, 1)
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
 	o := r.controllerOptions()
-	o.EndpointSlices, o.ReplacePods, o.WebhookAddress = true, true, "unused"
+	o.EndpointSlices, o.ReplacePods, o.WatchWorkloads, o.WebhookAddress = true, true, true, "unused"
 	serve := func(ctx context.Context, handler http.Handler) error {
 		webhook <- handler
 		<-ctx.Done()

@@ -4,13 +4,15 @@
 ipam:
   # Without virtual machines, the controller does not read them, and writes no IPAMClaims.
   enableKubevirtStaticIP: false
-  # Without subnets, the controller reads no workloads but StatefulSets, and deletes no pools.
+  # Without subnets, the controller deletes no pools, and reads no workloads for them.
   spiderSubnet: {enable: false}
 spiderpoolController:
   # Without DNS names, it reads no Services and writes no EndpointSlices.
   endpointSlices: {enabled: false}
   # Without node affinity, it neither changes nor deletes pods.
   podNodeAffinity: {enabled: false, replacePods: false}
+  # Without this, it watches no Deployments, Jobs and the like, and keeps only the addresses that StatefulSets name.
+  watchWorkloads: {enabled: false}
   # Without the event NoNetwork, it reads no events.
   noNetworkEvents: {enabled: false}
 spiderpoolAgent:

@@ -215,6 +215,11 @@ spiderpoolController:
     # the addresses of any interface DNS names. If false, the controller has no right to read Services
     # or to write slices, and you have to delete the slices that it has written.
     enabled: true
+  watchWorkloads:
+    # Keep the static addresses that Deployments, DaemonSets, Jobs, virtual machines and the like name
+    # while they have no pod. Those of StatefulSets are always kept. If false, the controller has no
+    # right to watch these kinds, except for automatic pools.
+    enabled: true
   noNetworkEvents:
     # Give a pod that gets no network the event NoNetwork, which shortens the kubelet's to cause and cure.
     # If false, the controller has no right to read events, which can quote the commands of any pod.

@@ -5,6 +5,7 @@
 //	gc           releases addresses that no StatefulSet or virtual machine needs
 //	fence        ends the leases of nodes that are gone
 //	pins         maintains the pins of single pods
+//	named        keeps the addresses that workloads name
 //	poolstatus   maintains the status of pools, and applies defaults that the webhook could not
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and Services for SpiderCoordinators

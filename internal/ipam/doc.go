@@ -6,6 +6,7 @@
 //	forecast    what will a pod get, and what is wrong with it or its workload?
 //	ipamkeys    which addresses do the keys of a former IPAM allow?
 //	holder      who has an address, by pins, endpoints and pods?
+//	naming      which addresses does a workload name, and for which workload is each kept?
 //	keep        is a pinned address still kept?
 //	survey      which addresses did pods have before a pool's first use?
 //	assignment  which pod had an address at what time?

@@ -30,6 +30,23 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch]
+  {{- if .Values.spiderpoolController.watchWorkloads.enabled }}
+  # The addresses that a workload names are kept from other pods.
+  - apiGroups: [apps]
+    resources: [deployments, daemonsets, replicasets]
+    verbs: [list, watch]
+  - apiGroups: [batch]
+    resources: [jobs, cronjobs]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [replicationcontrollers]
+    verbs: [list, watch]
+  {{- if .Values.ipam.enableKubevirtStaticIP }}
+  - apiGroups: [kubevirt.io]
+    resources: [virtualmachines]
+    verbs: [list, watch]
+  {{- end }}
+  {{- end }}
   # Pods that wait for an address are counted. Their namespace may name pools.
   - apiGroups: [""]
     resources: [namespaces]

@@ -131,6 +131,7 @@ spec:
         - --replace-pods={{ include "holdfast.replacesPods" . | default "false" }}
         - --endpoint-slices={{ $controller.endpointSlices.enabled }}
         - --explain-refusals={{ $controller.noNetworkEvents.enabled }}
+        - --watch-workloads={{ $controller.watchWorkloads.enabled }}
         {{- if and .Values.cni.install (eq .Values.cni.type "macvlan") }}
         # NetworkPolicies do not cover eth0 in this network.
         - {{ print "--underlay-network=" .Values.cni.name | quote }}

@@ -96,8 +96,8 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		// These are requests whose bodies are limited.
 		"agent/server.go", "internal/feature/rails/onnode/onnode.go", "internal/controller/admission/handler.go",
 		// These decode an answer of the API server into strings, in the place of client-go.
-		"internal/feature/machines/machines.go", "internal/kube/ipamclaim/types.go", "internal/feature/subnets/autopools/client.go",
-		"internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go", "internal/feature/subnets/autopools/client.go",
+		"internal/feature/machines/machines.go", "internal/kube/ipamclaim/types.go", "internal/kube/workloads/workloads.go",
+		"internal/kube/workloads/workloads.go", "internal/kube/workloads/workloads.go", "internal/kube/workloads/workloads.go",
 		// These patterns have passed checkPoolNames.
 		"internal/ipam/selection/pattern.go", "internal/ipam/selection/pattern.go", "internal/ipam/selection/named.go",
 	}, `^(\w+\.(Unmarshal|UnmarshalStrict|New\w*Decoder|\w*ToJSON\w*)|\w*path\.Match|regexp\.(Compile|Match)\w*|dynamic\.New\w*)$`, `^$`)
@@ -129,10 +129,11 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 		"internal/kube/identity/retention.go": "FuzzRetention", "internal/kube/helmedits/edits.go": "FuzzPendingEdits", "internal/feature/placement/job.go": "FuzzDecoding",
 		"internal/ipam/selection/annotation.go": "FuzzPod", "internal/ipam/selection/network.go": "FuzzPod", "internal/ipam/selection/static.go": "FuzzPod",
 		"internal/feature/placement/affinity/pod.go": "FuzzPod", "internal/kube/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
-		"internal/ipam/selection/syntax.go": "FuzzPod", "internal/ipam/selection/mac.go": "FuzzPod", "internal/ipam/forecast/network.go": "FuzzNetworkConfiguration",
+		"internal/ipam/selection/syntax.go": "FuzzPod", "internal/ipam/selection/mac.go": "FuzzPod", "internal/ipam/selection/listed.go": "FuzzPod",
+		"internal/ipam/forecast/network.go":    "FuzzNetworkConfiguration",
 		"internal/controller/multus/render.go": "FuzzNetworkConfiguration",
 		"internal/kube/identity/members.go":    "FuzzObject", "internal/feature/machines/kubevirt/kubevirt.go": "FuzzObject",
-		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/feature/subnets/autopools/client.go": "FuzzObject",
+		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/kube/workloads/workloads.go": "FuzzObject",
 		"internal/feature/netpolicy/admission.go":  "FuzzPolicyAndNetwork",
 		"internal/controller/admission/handler.go": "FuzzHandler", "internal/controller/admission/edits.go": "FuzzHandler",
 		"internal/controller/admission/spelling.go": "FuzzSpelling",

@@ -55,6 +55,8 @@ const (
 
 // These constants limit what Holdfast spends on the objects of a namespace.
 const (
+	// NamedAddresses limits the static addresses that are kept for one workload.
+	NamedAddresses = 1024
 	// CheckedBlocks limits the blocks that the webhook reads for the static addresses of one workload.
 	CheckedBlocks = 512
 	// NetworkReads limits the networks that are read one by one for a warning or a count.

@@ -131,7 +131,7 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 	if isUpdate {
 		found = append(found, facts.JudgeLostAddresses(w, former.Template.Annotations)...)
 	}
-	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeMACsOfOthers(ctx, w, facts)), nil
+	return slices.Concat(h.judgeWaitingPods(ctx, w, is, was), found, h.judgeNamedByOthers(ctx, w, facts), h.judgeMACsOfOthers(ctx, w, facts)), nil
 }
 
 // asksForSameAddresses reports whether two versions of a pod have lists of static addresses with the same ones for it.

@@ -34,6 +34,7 @@ const (
 	TooFewAddresses   Reason = "TooFewAddresses"
 	UpdateHangs       Reason = "UpdateHangs"
 	OutdatedPod       Reason = "OutdatedPod"
+	NamedByOther      Reason = "NamedByOther"
 )
 
 // With these findings, a pod starts otherwise than its author wants, and gets an event of this reason.

@@ -349,10 +349,11 @@ func TestSlipInAPlainListIsRefused(t *testing.T) {
 	}
 	c.apply(set("10.158.1.1, 10.158.1.2, 10.158.2.1, 10.158.2.2"))
 	kept := netip.MustParseAddr("10.158.2.2")
-	b := lease.EmptyBlockOf(kept)
-	b.Hold(kept, lease.Identity{Namespace: c.namespace, Pod: "app-1", Interface: "net2"})
 	store := apitest.Must[*apiserver.Client](c)(apiserver.New(c.config, nil))
-	apitest.Must[lease.Block](c)(store.PutBlock(c.Context(), b))
+	c.must(apiserver.UpdateBlock(c.Context(), store, lease.BlockOf(kept), func(b *lease.Block) bool {
+		b.Hold(kept, lease.Identity{Namespace: c.namespace, Pod: "app-1", Interface: "net2"})
+		return true
+	}))
 	apitest.Must[lease.Endpoint](c)(store.PutEndpoint(c.Context(), lease.Endpoint{
 		Namespace: c.namespace, Pod: "app-1", Node: "gone", Sticky: true, Addresses: []lease.EndpointAddress{{Interface: "net2", Addr: kept}},
 	}))

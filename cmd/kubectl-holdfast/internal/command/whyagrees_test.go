@@ -245,6 +245,7 @@ func (s *situation) contradictionOfWebhook() string {
 		case s.kept == "" && s.failure == nil:
 			return "apply warns about a pod that starts"
 		case s.kept != "" || isAboutSize:
+		case strings.Contains(text, "as long as the other workload names it"): // The event is about the pod that has it meanwhile.
 		case isOnWrongNode && strings.Contains(text, "does not exist"): // Of two mistakes, apply names the one that no node mends.
 		case !strings.Contains(failure, text):
 			return "warning and event have two texts"

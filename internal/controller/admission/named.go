@@ -1,0 +1,44 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/naming"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+)
+
+// judgeNamedByOthers finds the addresses of a workload that are kept for other workloads. That is no reason to refuse it: a
+// copy of a namespace has to apply, and so has a successor whose predecessor is deleted next. A read that fails finds nothing.
+func (h *Handler) judgeNamedByOthers(ctx context.Context, w *forecast.Workload, facts *forecast.Facts) []forecast.Finding {
+	model := w.Pods[0]
+	pod, asked := selection.DecodePod(model, facts.Keeping), staticAddresses{}
+	for _, addr := range naming.NamedByTemplate(w.Kind, pod).Addrs {
+		asked[addr] = ""
+	}
+	if len(asked) == 0 || model.Spec.HostNetwork {
+		return nil
+	}
+	_ = asked.keepCheckedBlocks() // The controller's event tells of the others.
+	blocks, _ := h.reader.fetchBlocks(ctx, holder.PoolScope{Addresses: asked.set()})
+	own := naming.WorkloadsOf(pod, slices.Collect(maps.Values(selection.NamedNetworks(model, facts.Settings.ClusterNetwork)))...)
+	var taken []string
+	for _, b := range blocks {
+		for _, n := range b.Block.Namings {
+			if _, isAsked := asked[n.Addr]; isAsked && !n.Workload.IsAmong(own) {
+				taken = append(taken, fmt.Sprintf("%s is kept for %s", n.Addr, n.Workload))
+			}
+		}
+	}
+	if len(taken) == 0 {
+		return nil
+	}
+	return []forecast.Finding{{
+		Reason: forecast.NamedByOther, Cause: joinFirstNames(taken),
+		Cure: fmt.Sprintf("%s waits for an address as long as the other workload names it: name another one in either of them", w),
+	}}
+}
