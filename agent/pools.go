@@ -115,21 +115,16 @@ func (p *poolCache) Default() []*v2beta1.SpiderIPPool { return p.informer.By(def
 // Get returns a pool by name.
 func (p *poolCache) Get(name string) (*v2beta1.SpiderIPPool, bool) { return p.informer.Get(name) }
 
-// findPoolOfAddress returns the pool of an address: the named pool or, if that is gone, any pool that contains the
-// address. A pool may have been recreated under another name.
+// findPoolOfAddress returns the pool in which an address counts ([selection.PoolNow]). poolName is the recorded one.
 func (p *poolCache) findPoolOfAddress(addr netip.Addr, poolName string) (*v2beta1.SpiderIPPool, bool) {
-	if pool, ok := p.Get(poolName); ok {
-		return pool, true
-	}
-	for _, pool := range p.List() {
-		if subnet, err := pool.Spec.Prefix(); err != nil || !subnet.Contains(addr) {
-			continue
-		}
-		if ranges, err := p.assignableAddresses(pool); err == nil && ranges.Contains(addr) {
-			return pool, true
-		}
-	}
-	return nil, false
+	recorded, _ := p.Get(poolName)
+	pool := selection.PoolNow(addr, recorded, func() []*v2beta1.SpiderIPPool {
+		return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool {
+			subnet, err := p.poolSpecForThisNode(pool).Prefix()
+			return err != nil || !subnet.Contains(addr)
+		})
+	})
+	return pool, pool != nil
 }
 
 // List returns all pools, in any order.

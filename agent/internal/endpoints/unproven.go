@@ -194,7 +194,7 @@ func isPinnedFor(e *holder.Evidence, b *lease.Block) bool {
 // mayUseWithoutPin reports whether a pod may have an address that neither the journal nor a pin keeps for it.
 // That can end at any time, so each repair asks again.
 func mayUseWithoutPin(pod *corev1.Pod, addr netip.Addr, b *lease.Block) bool {
-	if b.Claimable().Has(lease.Offset(addr)) { // The block may have been deleted by hand.
+	if b.Vacant().Has(lease.Offset(addr)) { // The block may have been deleted by hand.
 		return holder.IsInPodStatus(pod, addr) && !cluster.HasTerminalPhase(pod)
 	}
 	pin, _ := b.PinAt(addr)

@@ -163,7 +163,8 @@ func wantsWholePlainList(annotations map[string]string, length int, wants func(i
 }
 
 // validateStaticAddresses rejects the requested addresses that another pod uses or that are pinned to it. It
-// only warns about addresses that another pod is about to release. The argument pod is the pod in the
+// only warns about addresses that another pod is about to release, and about those of the same name in another
+// namespace, so that a restored or cloned namespace applies. The argument pod is the pod in the
 // request, or the pod template of a StatefulSet.
 func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.AdmissionRequest, pod *corev1.Pod, asked staticAddresses, at *field.Path) (verdict, error) {
 	if len(asked) == 0 {
@@ -178,7 +179,18 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	if err != nil {
 		return verdict{}, err
 	}
-	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, func(c *holder.Evidence) bool { return c.Unknown == "" && !holderBelongsToRequestedWorkload(c, q, pod) })
+	ofOriginal := holderByAddress{}
+	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, func(c *holder.Evidence) bool {
+		isNamesake := isNamedLikeRequestedWorkload(c, q, pod)
+		if isNamesake && c.Holder.Namespace != q.Namespace {
+			ofOriginal[c.Addr] = *c
+		}
+		return c.Unknown == "" && !isNamesake
+	})
+	if len(ofOriginal) > 0 {
+		v.warnings = append(v.warnings, fmt.Sprintf("%s: pods wait as long as their namesakes in another namespace have their addresses: %s",
+			selection.AddressesAnnotation, formatHolders(ofOriginal)))
+	}
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
 		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first%s",
@@ -217,10 +229,10 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 	}
 }
 
-// holderBelongsToRequestedWorkload reports whether the holder of an address is the pod in the request, that pod's
-// virtual machine, or a pod of the StatefulSet in the request.
-func holderBelongsToRequestedWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
-	if e.Holder.Namespace != q.Namespace {
+// isNamedLikeRequestedWorkload reports whether the holder of an address has the name of the pod in the request, of that
+// pod's virtual machine, or of a pod of the StatefulSet in the request. It may be in any namespace.
+func isNamedLikeRequestedWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
+	if e.Holder.EndsWithLease() || e.Unknown != "" {
 		return false
 	}
 	if machine, ok := identity.VirtualMachineNameOf(pod); ok && e.Holder.Kind == lease.HolderMachine {

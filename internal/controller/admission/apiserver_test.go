@@ -91,6 +91,7 @@ func TestAPIServer(t *testing.T) {
 		{"OnlyAddressesThatPodsAskForAreJudged", s.asked},
 		{"UpdateIsJudgedForNewlyAskedAddresses", s.newlyAsked},
 		{"SlipInTheListRenumbersNoMember", s.slips},
+		{"PoolInUseIsSplitMergedAndRenamed", s.handover},
 		{"HolderOnItsWayOutIsAWarning", s.leaving},
 		{"OwnMachineAndOwnClaimAreNoReason", s.own},
 		{"PodGetsTheNetworksOfItsGroup", s.groups},
@@ -355,7 +356,7 @@ func (s *server) inUse(t *testing.T, _ *server) {
 	s.endpoint(t, "web", s.node.Name, "used", "10.4.0.2")
 	s.endpoint(t, "stale", "worker-9", "used", "10.4.0.4")
 	s.refuses(t, "SpiderIPPool", "used", `{subnet: 10.4.0.0/16, ips: [10.4.0.2-10.4.0.15]}`,
-		`spec.ips: Forbidden: pool "used" would lose addresses in use: 10.4.0.1 (pod default/db-0): keep them, or delete these pods`)
+		`spec.ips: Forbidden: pool "used" would lose addresses in use: 10.4.0.1 (pod default/db-0): keep them, apply the pool that is to have them first, or delete these pods`)
 	s.refuses(t, "SpiderIPPool", "used", `{subnet: 10.4.0.0/16, ips: [10.4.0.1, 10.4.0.3-10.4.0.15]}`, `10.4.0.2 (pod default/web)`)
 	s.refuses(t, "SpiderIPPool", "used", `{subnet: 10.4.0.0/16, ips: [10.4.0.1-10.4.0.15], excludeIPs: [10.4.0.1-10.4.0.3]}`,
 		`spec.excludeIPs: Forbidden`, `10.4.0.1 (pod default/db-0), 10.4.0.2 (pod default/web)`)
@@ -403,9 +404,9 @@ func (s *server) repair(t *testing.T, _ *server) {
 	s.endpoint(t, "y-0", s.node.Name, "y", "10.6.0.10")
 	s.endpoint(t, "y-1", s.node.Name, "x", "10.6.0.11")
 	s.refuses(t, "SpiderIPPool", "x", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.13]}`, `"10.6.0.13": is also in pool "y"`)
-	s.refuses(t, "SpiderIPPool", "x", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.8]}`, `would lose addresses in use: 10.6.0.11 (pod default/y-1): keep`)
 	s.taken(t, "SpiderIPPool", "x", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.12], disable: true}`)
-	s.taken(t, "SpiderIPPool", "x", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.8, 10.6.0.11], disable: true}`)
+	s.taken(t, "SpiderIPPool", "x", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.8], disable: true}`)
+	s.refuses(t, "SpiderIPPool", "y", `{subnet: 10.6.0.0/16, ips: [10.6.0.9-10.6.0.10]}`, `would lose addresses in use: 10.6.0.11 (pod default/y-1): keep`)
 	p := s.pool(t, "x")
 	allocated := int64(1)
 	p.Status.AllocatedIPCount = &allocated

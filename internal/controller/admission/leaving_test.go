@@ -130,12 +130,12 @@ func pin(addr, namespace, pod string) lease.Pin {
 	return lease.Pin{Addr: at(addr), Identity: lease.Identity{Namespace: namespace, Pod: pod, Interface: "eth0"}}
 }
 
-// asked has a database move to another namespace. The ordinals 0 and 1 are still in the old one.
+// asked has a database get another name and namespace. The ordinals 0 and 1 of the old one are still there.
 func (s *server) asked(t *testing.T, _ *server) {
 	s.namespace(t, "old")
-	s.set(t, "old", "db", window(0, 2))
-	s.lease(t, "10.78.0.0", 0b1110, pin("10.78.0.1", "old", "db-0"), pin("10.78.0.2", "old", "db-1"))
-	s.lease(t, "fd78::", 0b10, pin("fd78::1", "old", "db-0"))
+	s.set(t, "old", "pg", window(0, 2))
+	s.lease(t, "10.78.0.0", 0b1110, pin("10.78.0.1", "old", "pg-0"), pin("10.78.0.2", "old", "pg-1"))
+	s.lease(t, "fd78::", 0b10, pin("fd78::1", "old", "pg-0"))
 	const list = `{"eth0": ["10.78.0.1", "10.78.0.2", "10.78.0.3"]}`
 	ofSet, ofOperator := ownedBy("apps/v1", "StatefulSet", "db"), ownedBy("example.org/v1", "Cluster", "db")
 	for _, test := range []struct {
@@ -160,6 +160,9 @@ func (s *server) asked(t *testing.T, _ *server) {
 		if refusedFor(t, test.name, got, test.want...); strings.Contains(got, "renumber") {
 			t.Errorf("%s: one team is told to renumber another's database: %s", test.name, got)
 		}
+	}
+	if got := review(t, s.handler, newSet("default", "pg", list), nil); !strings.HasPrefix(got, "warned: ") || !strings.Contains(got, "10.78.0.1 (pod old/pg-0)") {
+		t.Errorf("a copy of the namespace: %s\nwant a warning with the holder", got)
 	}
 }
 
@@ -349,7 +352,7 @@ func (s *server) leaving(t *testing.T, _ *server) {
 			is := was.DeepCopy()
 			is.Spec.IPs = is.Spec.IPs[:1]
 			for _, got := range []string{
-				review(t, s.handler, newSet("default", "db", `{"eth0": ["`+c.addr+`"]}`), nil),
+				review(t, s.handler, newSet("default", "other", `{"eth0": ["`+c.addr+`"]}`), nil),
 				review(t, s.handler, is, was),
 			} {
 				if !strings.HasPrefix(got, test.want) || !strings.Contains(got, "pod "+c.ns+"/db-0") {
@@ -382,7 +385,9 @@ func (s *server) own(t *testing.T, _ *server) {
 	}
 	refusedFor(t, "a pod of the machine", review(t, s.handler, launcher(c.ns, "db-0"), nil))
 	refusedFor(t, "a pod of another machine", review(t, s.handler, launcher(c.ns, "db-1"), nil), c.addr)
-	refusedFor(t, "a machine of the name in another namespace", review(t, s.handler, launcher("default", "db-0"), nil), c.addr)
+	if got := review(t, s.handler, launcher("default", "db-0"), nil); !strings.HasPrefix(got, "warned: ") {
+		t.Errorf("a machine of the name in another namespace: %s\nwant a warning", got)
+	}
 	refusedFor(t, "a claim with the address", review(t, s.handler, withIPAMClaim("same"), nil))
 	refusedFor(t, "a claim that replaces the address", review(t, s.handler, withIPAMClaim("other"), nil))
 	refusedFor(t, "a claim of the other IP version", review(t, s.handler, withIPAMClaim("six"), nil), c.addr)

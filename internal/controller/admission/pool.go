@@ -137,6 +137,8 @@ func addressOverlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2bet
 		}
 		if isEmpty(subtractSet(has, addrs)) {
 			instead = fmt.Sprintf(". If this pool is to replace pool %s, delete that one first: its pods keep their addresses", other.Name)
+		} else {
+			instead = ". To move addresses in use, first add only these, to a pool that serves no further pods"
 		}
 		return field.Invalid(field.NewPath("spec", "ips"), formatRanges(both), fmt.Sprintf(
 			"%s also in pool %q: take %s out of one of the two pools, or exclude %[3]s there with excludeIPs%s", verb, other.Name, them, instead))
@@ -198,7 +200,11 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 	if err != nil {
 		return verdict{}, err
 	}
-	if errs := append(ValidatePoolInSubnets(is, was, subnets), ValidatePool(is, was, others, h.config.Rules)...); len(errs) > 0 {
+	rivals, ofGivers, err := h.findGivers(ctx, is, was, others)
+	if err != nil {
+		return verdict{}, err
+	}
+	if errs := append(ValidatePoolInSubnets(is, was, subnets), ValidatePool(is, was, rivals, h.config.Rules)...); len(errs) > 0 {
 		return verdict{errs: errs}, nil
 	}
 	var v verdict
@@ -211,7 +217,7 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 		return v, err
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
-	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
+	return verdict{warnings: slices.Concat(ofGivers, v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets),
 		h.unknownNodeWarnings(ctx, is, was), h.unknownHostnameWarnings(ctx, is, was), h.unknownNamespaceWarnings(ctx, is, was), h.closingWarnings(ctx, is, was, others))}, err
 }
 

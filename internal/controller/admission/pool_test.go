@@ -209,7 +209,7 @@ func TestAddressesInUseAreNamedWithTheirPods(t *testing.T) {
 		users[netip.MustParseAddr(addr)] = holder.Evidence{Holder: lease.Holder{Kind: lease.HolderPodName, Namespace: "default", Name: "web-" + addr[7:]}}
 	}
 	expectErrors(t, removedAddressInUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1"), users),
-		`spec.ips: Forbidden: pool "b" would lose addresses in use: 10.6.0.9 (pod default/web-9), 10.6.0.10 (pod default/web-10), 10.6.0.11 (pod default/web-11) and 1 more: keep them, or delete these pods`)
+		`spec.ips: Forbidden: pool "b" would lose addresses in use: 10.6.0.9 (pod default/web-9), 10.6.0.10 (pod default/web-10), 10.6.0.11 (pod default/web-11) and 1 more: keep them, apply the pool that is to have them first, or delete these pods`)
 	expectErrors(t, removedAddressInUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1-10.6.0.99"), users), `spec.excludeIPs: Forbidden: `)
 }
 

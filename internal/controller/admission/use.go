@@ -42,17 +42,15 @@ type apiReader struct{ kinds *crds.Clients }
 // newPoolScope returns a scope that limits a search for address holders to the named pool. allPools lists the
 // cluster's pools, and may include that pool.
 func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.PoolScope {
-	otherPools := map[string]bool{}
 	otherAddrs := modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range allPools {
-			if other := &allPools[i]; other.Name != pool {
-				otherPools[other.Name] = true
+			if other := &allPools[i]; other.Name != pool && other.DeletionTimestamp == nil {
 				addrs, _ := other.Spec.Addresses() // An invalid pool has none.
 				b.AddSet(addrs)
 			}
 		}
 	})
-	return holder.PoolScope{Pool: pool, IsOtherPool: func(name string) bool { return otherPools[name] }, InOtherPool: otherAddrs.Contains}
+	return holder.PoolScope{Pool: pool, InOtherPool: otherAddrs.Contains}
 }
 
 // prefersClusterWideList reports whether one cluster-wide list should replace n single reads. It is always
@@ -73,18 +71,18 @@ func prefersClusterWideList(scope holder.PoolScope, n int) bool {
 // count. The pool's status is not used, because it lags behind. All addresses of an invalid IPBlock count as
 // in use.
 //
-// A pinned address that is in two pools counts as in use, unless the pod's SpiderEndpoint says that it came
-// from the other pool. So a user can remove an overlap while the other pool is in use.
+// An address that another pool has does not count for the scope's pool.
 //
 // The cost depends on the number of addresses, not on the size of a pool or a namespace. findHolders fetches
 // the blocks of the addresses. Then it lists, by field selector, the endpoints of each node that leases an
 // unpinned address among them.
 func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope holder.PoolScope) (map[netip.Addr][]addressHolder, error) {
 	scope.Addresses = addrs
-	records, err := r.fetchBlocksWithPins(ctx, scope)
+	blocks, err := r.fetchBlocks(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
+	records := holder.ClusterObjects{Blocks: blocks}
 	unpinned := modifiedCopyOfSet(addrs, func(b *netipx.IPSetBuilder) {
 		for addr := range holder.Find(records, holder.PolicyForWebhookAddressCheck(scope)).Holders() {
 			b.Remove(addr)
@@ -114,32 +112,6 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope h
 	return all, err
 }
 
-// fetchBlocksWithPins returns the IPBlocks that contain the scope's addresses, and thus their pins. An
-// address that is pinned beyond its pod's lifetime may be in two pools. In that case the pod's SpiderEndpoint
-// is fetched too, because it says which pool the address came from.
-func (r apiReader) fetchBlocksWithPins(ctx context.Context, scope holder.PoolScope) (records holder.ClusterObjects, err error) {
-	if records.Blocks, err = r.fetchBlocks(ctx, scope); err != nil || scope.InOtherPool == nil {
-		return records, err
-	}
-	endpoints := map[string]*holder.Endpoint{}
-	for _, b := range records.Blocks {
-		for _, p := range b.Block.Pins {
-			h := p.Holder()
-			if !h.OutlivesPod() || !scope.Addresses.Contains(p.Addr) || !scope.InOtherPool(p.Addr) {
-				continue
-			}
-			e, err := r.kinds.Endpoints(h.Namespace).Get(ctx, h.Name, metav1.GetOptions{})
-			if err == nil {
-				endpoints[h.Key()] = holder.NewEndpoint(e)
-			} else if !apierrors.IsNotFound(err) {
-				return records, fmt.Errorf("read endpoint %s: %w", h.Key(), err)
-			}
-		}
-	}
-	records.EndpointOf = func(h lease.Holder) *holder.Endpoint { return endpoints[h.Key()] }
-	return records, nil
-}
-
 // holderByAddress maps each address to the record that shows which pod or virtual machine has it.
 type holderByAddress = map[netip.Addr]holder.Evidence
 
@@ -153,10 +125,11 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
 	}
 	scope.Addresses = addrs
-	records, err := r.fetchBlocksWithPins(ctx, scope)
+	blocks, err := r.fetchBlocks(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
+	records := holder.ClusterObjects{Blocks: blocks}
 	records.Endpoints, err = r.listEndpoints(ctx, "", scope)
 	users := maps.Collect(holder.Find(records, holder.PolicyForPoolDeletionWarning(scope)).Holders())
 	maps.DeleteFunc(users, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
@@ -178,7 +151,7 @@ func removedAddressInUseErrors(pool *v2beta1.SpiderIPPool, users holderByAddress
 		at = field.NewPath("spec", "excludeIPs")
 	}
 	return field.ErrorList{field.Forbidden(at, fmt.Sprintf(
-		"pool %q would lose addresses in use: %s: keep them, or delete these pods first%s; spec.disable stops further assignments",
+		"pool %q would lose addresses in use: %s: keep them, apply the pool that is to have them first, or delete these pods first%s; spec.disable stops further assignments",
 		pool.Name, formatHolders(users), adviseRenumbering(users)))}
 }
 

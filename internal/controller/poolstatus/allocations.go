@@ -2,7 +2,6 @@ package poolstatus
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -19,51 +18,36 @@ import (
 
 // allocationsOf returns the pods that use addresses of the pool, according to the caches.
 func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2beta1.Allocation {
-	records, scope := r.cachedBlocksAndEndpoints(pool, append(r.former.list(r.Caches), pool.Name))
+	records, scope := r.cachedBlocksAndEndpoints(pool)
 	return toAllocations(holder.Find(records, holder.PolicyForPoolStatus(scope)))
 }
 
 // isPoolInUse reports whether an address of the pool is used by a pod, or pinned to a pod's name or a virtual
 // machine. A deleted pool keeps its finalizer for as long as that is true.
 func (r *reconciler) isPoolInUse(pool *v2beta1.SpiderIPPool) bool {
-	records, scope := r.cachedBlocksAndEndpoints(pool, r.poolNamesInEndpoints()) // It must not wait for an event handler.
+	records, scope := r.cachedBlocksAndEndpoints(pool)
 	for range holder.Find(records, holder.PolicyForPoolFinalizer(scope)).Holders() {
 		return true
 	}
 	return false
 }
 
-func (r *reconciler) poolNamesInEndpoints() []string {
-	return r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexEndpointsByPool)
-}
-
-// cachedBlocksAndEndpoints returns the cached objects that may show who uses a pool's addresses. These are
-// the pool's IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. Their
-// names are among the given ones. The second result limits a search in these objects to the pool.
-func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool, names []string) (holder.ClusterObjects, holder.PoolScope) {
+// cachedBlocksAndEndpoints returns the cached objects that may show who uses a pool's addresses: the pool's IPBlocks, and
+// the SpiderEndpoints that name it. The second result limits a search in these objects to the pool.
+func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool) (holder.ClusterObjects, holder.PoolScope) {
 	addrs, err := r.poolAddresses(pool)
 	if err != nil {
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
 	}
 	otherAddrs := sync.OnceValue(func() *netipx.IPSet { return r.addressesOfOtherPools(pool.Name) }) // Only a deleted pool needs them.
-	scope := holder.PoolScope{
-		Pool: pool.Name, Addresses: addrs,
-		InOtherPool: func(addr netip.Addr) bool { return otherAddrs().Contains(addr) },
-		IsOtherPool: func(name string) bool {
-			_, exists := r.Pools.Get(name)
-			return exists && name != pool.Name
+	scope := holder.PoolScope{Pool: pool.Name, Addresses: addrs, InOtherPool: func(addr netip.Addr) bool { return otherAddrs().Contains(addr) }}
+	return holder.ClusterObjects{
+		Blocks: r.blocksOf(addrs), Endpoints: r.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name),
+		EndpointOf: func(h lease.Holder) *holder.Endpoint {
+			e, _ := r.Endpoints.Get(h.Key())
+			return e
 		},
-	}
-	records := holder.ClusterObjects{Blocks: r.blocksOf(addrs), EndpointOf: func(h lease.Holder) *holder.Endpoint {
-		e, _ := r.Endpoints.Get(h.Key())
-		return e
-	}}
-	for _, name := range names {
-		if !scope.IsOtherPool(name) {
-			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexEndpointsByPool, name)...)
-		}
-	}
-	return records, scope
+	}, scope
 }
 
 // addressesOfOtherPools returns the addresses of all pools that are not being deleted, except the named pool.
@@ -133,7 +117,7 @@ func countUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[neti
 		}
 	}
 	for _, b := range blocks {
-		prefix, taken := b.Prefix(), b.LeasedOrPinned()
+		prefix, taken := b.Prefix(), b.Taken()
 		for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
 			if _, used := pods[addr]; used || !taken.Has(lease.Offset(addr)) || !all.Contains(addr) {
 				continue
@@ -147,37 +131,4 @@ func countUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[neti
 		}
 	}
 	return u
-}
-
-// formerPools remembers the pools that are gone, for as long as SpiderEndpoints name them. Without it, each status
-// would need a look at the names of all pools. It is as current as the event handlers, which queue the pools that
-// they concern afterwards.
-type formerPools struct {
-	mu    sync.Mutex
-	names map[string]bool
-}
-
-// consider remembers those of the names that no pool has.
-func (f *formerPools) consider(caches *reconcile.Caches, names ...string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, name := range names {
-		if _, exists := caches.Pools.Get(name); !exists {
-			if f.names == nil {
-				f.names = map[string]bool{}
-			}
-			f.names[name] = true
-		}
-	}
-}
-
-// list returns the names in order, and forgets those that have a pool again, or no endpoint any more.
-func (f *formerPools) list(caches *reconcile.Caches) []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.names, func(name string, _ bool) bool {
-		_, exists := caches.Pools.Get(name)
-		return exists || len(caches.Endpoints.By(reconcile.IndexEndpointsByPool, name)) == 0
-	})
-	return slices.Sorted(maps.Keys(f.names))
 }

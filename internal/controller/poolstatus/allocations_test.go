@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -33,7 +34,8 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 		}),
 		endpointOf("young", "u1", "100", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.102/16", IPv4Pool: "blue"}),
 		endpointOf("old", "u2", "20", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.102/16", IPv4Pool: "blue"}),
-		endpointOf("green", "u3", "30", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.103/16", IPv4Pool: "green"}),
+		endpointOf("green", "u3", "30", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.203/16", IPv4Pool: "green"}),
+		endpointOf("moved", "u5", "30", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.103/16", IPv4Pool: "green"}),
 		endpointOf("broken", "u4", "40", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "?", IPv4Pool: "blue"}),
 	}}
 	pin := func(addr, pod string) {
@@ -43,13 +45,17 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 	}
 	pin("10.6.168.101", "web-0")
 	pin("10.6.168.104", "web-1")
-	blue := holder.PoolScope{Pool: "blue", IsOtherPool: func(name string) bool { return name != "blue" }}
+	var ips netipx.IPSetBuilder
+	ips.AddRange(netipx.MustParseIPRange("10.6.168.101-10.6.168.110"))
+	addresses, _ := ips.IPSet()
+	blue := holder.PoolScope{Pool: "blue", Addresses: addresses}
 	text, err := v2beta1.EncodeAllocations(toAllocations(holder.Find(records, holder.PolicyForPoolStatus(blue))))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := `{"10.6.168.101":{"pod":"default/web-0","podUid":"u0"},` +
 		`"10.6.168.102":{"pod":"default/young","podUid":"u1"},` +
+		`"10.6.168.103":{"pod":"default/moved","podUid":"u5"},` +
 		`"10.6.168.104":{"pod":"default/web-1","podUid":""}}`
 	if diff := cmp.Diff(want, *text); diff != "" {
 		t.Errorf("allocatedIPs (-want +got):\n%s", diff)

@@ -75,7 +75,7 @@ func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs, usabl
 	}
 	taken := func(prefix netip.Prefix) lease.Set {
 		if b, ok := r.Blocks.Get(lease.Name(prefix)); ok {
-			return b.LeasedOrPinned()
+			return b.Taken()
 		}
 		return 0
 	}

@@ -49,7 +49,6 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	r.mu.Unlock()
 	r.Surveyor.ForgetPool(was.Name)
 	r.poolDefaults.attemptsToSkip.Delete(was.Name)
-	r.former.consider(r.Caches, was.Name)
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
 	r.enqueuePoolsWithOverlappingSubnet(was)
 }

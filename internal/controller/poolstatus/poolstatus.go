@@ -6,9 +6,8 @@
 // (defaults.go).
 // pace.go decides which changes are written at once, and which are gathered.
 //
-// An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
-// for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
-// name.
+// An address counts for the pool that its endpoint names, and follow.go keeps that the pool which has it now. So pools in
+// use can be split, merged and renamed.
 package poolstatus
 
 import (
@@ -16,7 +15,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -70,7 +68,6 @@ type reconciler struct {
 	reconcile.Term
 	settings Settings
 	queue    reconcile.Queue[string]
-	former   formerPools
 
 	lastingEvents *reconcile.LastingEvents
 
@@ -155,7 +152,6 @@ func (r *reconciler) addEventHandlers() error {
 		r.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, nil),
 		r.Endpoints.OnChange(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }))
 	r.countNodes()
-	r.former.consider(r.Caches, r.poolNamesInEndpoints()...)
 	return errors.Join(err, r.Blocks.OnChange(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) }))
 }
 
@@ -169,33 +165,23 @@ func (r *reconciler) enqueueAllPools() {
 
 // endpointChanged queues the pools that have addresses of a SpiderEndpoint. Either version may be nil.
 func (r *reconciler) endpointChanged(was, is *holder.Endpoint) {
-	if is != nil {
-		r.former.consider(r.Caches, is.Pools()...)
-	}
 	isSameAllocation := func(x, y holder.Evidence) bool { return x.Addr == y.Addr && x.Pool == y.Pool && x.PodUID == y.PodUID }
 	enqueue := r.enqueueAllocationChange
 	if was != nil && is != nil && slices.EqualFunc(was.Evidence, is.Evidence, isSameAllocation) {
 		enqueue = r.enqueue
 	}
-	for _, name := range r.poolsOfEndpoints(was, is) {
-		enqueue(name)
+	for _, name := range poolsOfEndpoints(was, is) {
+		if _, exists := r.Pools.Get(name); exists {
+			enqueue(name)
+		}
 	}
 }
 
-// poolsOfEndpoints returns, once each, the pools whose status may list an address of the endpoints, which may be nil.
-func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []string) {
+// poolsOfEndpoints returns, once each, the pools that the endpoints name, which may be nil.
+func poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []string) {
 	for _, e := range endpoints {
-		if e == nil {
-			continue
-		}
-		for _, c := range e.Evidence {
-			if _, ok := r.Pools.Get(c.Pool); ok {
-				pools = append(pools, c.Pool)
-				continue
-			}
-			for _, pool := range r.Pools.Overlapping(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
-				pools = append(pools, pool.Name)
-			}
+		if e != nil {
+			pools = append(pools, e.Pools()...)
 		}
 	}
 	slices.Sort(pools)

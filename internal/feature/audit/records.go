@@ -187,16 +187,24 @@ func checkPoolStatusMatchesEndpoints(v *indexedSnapshot, report reportViolationF
 			use(a.Pool, a.Prefix.Addr(), v2beta1.Allocation{Pod: name, PodUID: v.Endpoints[name].Record.PodUID})
 		}
 	}
-	withoutPod := maps.Clone(v.otherIPAMPins)
-	for addr, pin := range v.pins {
-		if v.isAwaited(pin.Holder().Key(), addr) {
-			withoutPod[addr] = pin
+	withoutPod := map[netip.Addr]lease.Holder{}
+	for _, b := range v.Blocks {
+		for _, n := range b.Namings {
+			withoutPod[n.Addr] = n.Workload.Holder()
 		}
 	}
-	for addr, pin := range withoutPod {
+	for addr, pin := range v.otherIPAMPins {
+		withoutPod[addr] = pin.Holder()
+	}
+	for addr, pin := range v.pins {
+		if v.isAwaited(pin.Holder().Key(), addr) {
+			withoutPod[addr] = pin.Holder()
+		}
+	}
+	for addr, h := range withoutPod {
 		for _, p := range v.Pools {
 			if _, known := used[p.Name][addr]; !known && p.Addresses.Contains(addr) {
-				use(p.Name, addr, v2beta1.Allocation{Pod: pin.Holder().Key()})
+				use(p.Name, addr, v2beta1.Allocation{Pod: h.Key()})
 			}
 		}
 	}

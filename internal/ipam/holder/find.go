@@ -62,7 +62,18 @@ func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
 	for _, e := range r.Endpoints {
 		p.addEndpoint(&t, e, blocks, r.PodsListed && !live[e.Record.PodUID])
 	}
+	for _, b := range r.Blocks {
+		p.addNamings(&t, &b.Block)
+	}
 	return &t
+}
+
+func (p *EvidencePolicy) addNamings(t *EvidenceByAddress, b *lease.Block) {
+	for _, n := range b.Namings {
+		if best, ok := t.Holder(n.Addr); p.named && p.scope.contains(n.Addr) && (!ok || best.Unverified) {
+			t.add(Evidence{Addr: n.Addr, Holder: n.Workload.Holder(), PodEnded: true})
+		}
+	}
 }
 
 func (p *EvidencePolicy) addBlock(t *EvidenceByAddress, b *ipblock.Object, endpointOf func(lease.Holder) *Endpoint) {
@@ -97,17 +108,12 @@ func (p *EvidencePolicy) addBlock(t *EvidenceByAddress, b *ipblock.Object, endpo
 // acceptsPin reports whether the policy accepts a pin as proof that its address is in use. endpoint is the
 // SpiderEndpoint of the pin's pod or virtual machine, or nil.
 func (p *EvidencePolicy) acceptsPin(pin *Evidence, endpoint *Endpoint) bool {
-	if p.yieldsToOtherPools && p.scope.inOtherPool(pin.Addr) {
-		return false
-	}
-	if endpoint == nil {
-		return true
-	}
-	if p.endpointsReplacePins {
-		return !endpoint.HasAddress(pin.Holder.Interface, pin.Addr)
-	}
-	fromOtherPool := func(e Evidence) bool { return e.Addr == pin.Addr && p.scope.isOtherPool(e.Pool) }
-	return !p.scope.inOtherPool(pin.Addr) || !slices.ContainsFunc(endpoint.Evidence, fromOtherPool)
+	isReplaced := p.endpointsReplacePins && endpoint != nil && endpoint.HasAddress(pin.Holder.Interface, pin.Addr)
+	return !isReplaced && !p.yields(pin.Addr)
+}
+
+func (p *EvidencePolicy) yields(addr netip.Addr) bool {
+	return p.yieldsToOtherPools && p.scope.inOtherPool(addr)
 }
 
 func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, blocks map[netip.Prefix]*lease.Block, podEnded bool) {
@@ -136,15 +142,8 @@ func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, b
 }
 
 // acceptsEndpointAddress reports whether an address in a SpiderEndpoint counts as in use in the policy's pool.
-// An address from a deleted pool counts, because that pool may have been recreated under a new name.
 func (p *EvidencePolicy) acceptsEndpointAddress(e *Evidence) bool {
-	if p.wholePool && e.Pool == p.scope.Pool {
-		return true
-	}
-	if !p.scope.contains(e.Addr) || p.scope.isOtherPool(e.Pool) {
-		return false
-	}
-	return !p.yieldsToOtherPools || !p.scope.inOtherPool(e.Addr)
+	return (p.wholePool && e.Pool == p.scope.Pool || p.scope.contains(e.Addr)) && !p.yields(e.Addr)
 }
 
 // addressesOutlivePod reports whether the rules let the addresses in a SpiderEndpoint outlive the endpoint's pod.

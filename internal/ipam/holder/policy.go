@@ -16,6 +16,8 @@ type EvidencePolicy struct {
 	// pins lists the kinds of holders, such as virtual machines, whose pins are accepted. Other pins are
 	// ignored.
 	pins []lease.HolderKind
+	// named counts an address for the workload that names it, if nothing better shows a holder.
+	named bool
 	// invalidBlocks makes every address of an invalid block count as in use.
 	invalidBlocks bool
 	// pinsReplaceEndpoints ignores all SpiderEndpoints for an address that has an accepted pin.
@@ -25,8 +27,7 @@ type EvidencePolicy struct {
 	// wholePool counts every address that a SpiderEndpoint attributes to the scope's pool, even if the
 	// address has since been removed from the pool.
 	wholePool bool
-	// yieldsToOtherPools applies to an address that lies in another pool too. Such an address then counts
-	// only if a SpiderEndpoint attributes it to the scope's pool.
+	// yieldsToOtherPools ignores an address that another pool has, because it goes on counting there.
 	yieldsToOtherPools bool
 	// endedPods accepts the SpiderEndpoint of a pod that has ended, even if its addresses do not outlive the
 	// pod.
@@ -42,17 +43,13 @@ type EvidencePolicy struct {
 type PoolScope struct {
 	Pool      string
 	Addresses *netipx.IPSet
-	// IsOtherPool reports whether a name belongs to an existing pool other than Pool.
-	IsOtherPool func(name string) bool
-	// InOtherPool reports whether another pool also contains an address.
+	// InOtherPool reports whether another pool contains an address, and is not being deleted.
 	InOtherPool func(netip.Addr) bool
 }
 
 func (s *PoolScope) contains(addr netip.Addr) bool {
 	return s.Addresses == nil || s.Addresses.Contains(addr)
 }
-
-func (s *PoolScope) isOtherPool(name string) bool { return s.IsOtherPool != nil && s.IsOtherPool(name) }
 
 func (s *PoolScope) inOtherPool(addr netip.Addr) bool {
 	return s.InOtherPool != nil && s.InOtherPool(addr)
@@ -67,7 +64,7 @@ func kindsThatOutlivePods() []lease.HolderKind {
 // that ends with its pod is ignored, because only a SpiderEndpoint shows that such a pod has got the address.
 func PolicyForWebhookAddressCheck(s PoolScope) EvidencePolicy {
 	pins := append(kindsThatOutlivePods(), lease.HolderExternalHost, lease.HolderNode)
-	return EvidencePolicy{scope: s, pins: pins, invalidBlocks: true, pinsReplaceEndpoints: true}
+	return EvidencePolicy{scope: s, pins: pins, invalidBlocks: true, pinsReplaceEndpoints: true, yieldsToOtherPools: true}
 }
 
 // PolicyForPoolDeletionWarning returns the policy with which the webhook finds the pods and virtual machines
@@ -84,15 +81,15 @@ func PolicyForPoolDeletionWarning(s PoolScope) EvidencePolicy {
 // the pin is about to be removed.
 func PolicyForPoolStatus(s PoolScope) EvidencePolicy {
 	pins := append(kindsThatOutlivePods(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim)
-	return EvidencePolicy{scope: s, pins: pins, endpointsReplacePins: true, wholePool: true}
+	return EvidencePolicy{scope: s, pins: pins, named: true, endpointsReplacePins: true, wholePool: true}
 }
 
 // PolicyForPoolFinalizer returns the policy that finds the addresses which block a pool's deletion. An
-// address that lies in another pool too is left to that pool, so that a pool that overlaps by mistake can be
-// deleted.
+// address that lies in another pool too is left to that pool, so that pools can be merged and
+// renamed. An address that is only named blocks nothing.
 func PolicyForPoolFinalizer(s PoolScope) EvidencePolicy {
 	p := PolicyForPoolStatus(s)
-	p.yieldsToOtherPools = true
+	p.yieldsToOtherPools, p.named = true, false
 	return p
 }
 

@@ -27,6 +27,12 @@ func (s *scene) pin(kind lease.HolderKind, name string) {
 	s.records.Blocks = append(s.records.Blocks, b)
 }
 
+func (s *scene) name(workload string) {
+	b := &ipblock.Object{}
+	b.Block.Namings = []lease.Naming{{Addr: s.addr, Workload: lease.Workload{Kind: "Deployment", Namespace: "shop", Name: workload}}}
+	s.records.Blocks = append(s.records.Blocks, b)
+}
+
 func (s *scene) endpoint(name, ownerKind, pool string) {
 	e := holder.EndpointFromRecord(lease.Endpoint{
 		Namespace: "shop", Pod: name, PodUID: "uid-" + name, Version: "1", OwnerKind: ownerKind, Sticky: ownerKind != "Deployment",
@@ -54,8 +60,7 @@ func TestPoliciesDifferOnlyAsThisTableSays(t *testing.T) {
 	blue.AddRange(netipx.IPRangeFrom(own, shared))
 	addresses, _ := blue.IPSet()
 	scope := holder.PoolScope{
-		Pool: "blue", Addresses: addresses,
-		IsOtherPool: func(name string) bool { return name == "green" }, InOtherPool: func(a netip.Addr) bool { return a == shared },
+		Pool: "blue", Addresses: addresses, InOtherPool: func(a netip.Addr) bool { return a == shared },
 	}
 	policies := []holder.EvidencePolicy{
 		holder.PolicyForWebhookAddressCheck(scope), holder.PolicyForPoolDeletionWarning(scope), holder.PolicyForPoolStatus(scope), holder.PolicyForPoolFinalizer(scope),
@@ -99,10 +104,12 @@ func TestPoliciesDifferOnlyAsThisTableSays(t *testing.T) {
 		{"a node", own, func(s *scene) { s.pin(lease.HolderNode, "worker") }, "* * - - - - -"},
 		{"an address of a deleted pool", own, func(s *scene) { s.endpoint("a-0", "StatefulSet", "gone") }, "a-0 a-0 a-0 a-0 a-0 a-0 a-0"},
 		{"an address that the pool has lost", outside, func(s *scene) { s.endpoint("a-0", "StatefulSet", "blue") }, "- a-0 a-0 a-0 a-0 a-0 a-0"},
-		{"a shared address from this pool", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0"); s.endpoint("a-0", "StatefulSet", "blue") }, "a-0 a-0 a-0 a-0 a-0 a-0 a-0"},
-		{"a shared address from the other pool", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0"); s.endpoint("a-0", "StatefulSet", "green") }, "- - - - a-0 a-0 a-0"},
-		{"a shared address from a deleted pool", shared, func(s *scene) { s.endpoint("a-0", "StatefulSet", "gone") }, "a-0 a-0 a-0 - a-0 a-0 a-0"},
-		{"a shared address with only a pin", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0") }, "a-0 a-0 a-0 - - - -"},
+		{"an address that another pool has lost to this one", own, func(s *scene) { s.endpoint("a-0", "StatefulSet", "green") }, "a-0 a-0 a-0 a-0 a-0 a-0 a-0"},
+		{"a shared address from this pool", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0"); s.endpoint("a-0", "StatefulSet", "blue") }, "- - a-0 - a-0 a-0 a-0"},
+		{"a shared address from the other pool", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0"); s.endpoint("a-0", "StatefulSet", "green") }, "- - a-0 - a-0 a-0 a-0"},
+		{"a shared address with only a pin", shared, func(s *scene) { s.pin(lease.HolderPodName, "a-0") }, "- - a-0 - - - -"},
+		{"an address that is only named", own, func(s *scene) { s.name("web") }, "- - web - - - -"},
+		{"a named address and its pod", own, func(s *scene) { s.name("web"); s.endpoint("a", "Deployment", "blue"); s.pod("a", true) }, "a a a a a a a"},
 		{"an invalid block", own, func(s *scene) {
 			b := &ipblock.Object{Err: errors.New("invalid")}
 			b.Name = lease.Name(lease.BlockOf(s.addr))

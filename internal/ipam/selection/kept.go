@@ -120,16 +120,12 @@ func CheckLoss(in *Input, s Standing, pool *v2beta1.SpiderIPPool, addr netip.Add
 // the exception, because any address that its own virtual machine has is not the guest's.
 func (p *Pod) isMigratingGuest() bool { return p.IsMigrationTarget && !p.IsMigrationReceiver }
 
-// PoolOf returns the pool of a kept address, which may have been recreated under another name. For an address that
+// PoolOf returns the pool of a kept address ([PoolNow]). For an address that
 // is in no pool any more, the result is a pool without rules, which is marked as routed if the address was in that network.
 func (h *Heir) PoolOf(k KeptAddress) *v2beta1.SpiderIPPool {
-	if pool, ok := h.in.Pools.Get(k.Pool); ok {
+	recorded, _ := h.in.Pools.Get(k.Pool)
+	if pool := PoolNow(k.Addr, recorded, h.in.Pools.List); pool != nil {
 		return pool
-	}
-	for _, pool := range h.in.Pools.List() {
-		if pool.Spec.Has(k.Addr) {
-			return pool
-		}
 	}
 	gone := &v2beta1.SpiderIPPool{Name: k.Pool, Spec: v2beta1.IPPoolSpec{Subnet: k.Subnet.String(), Gateway: k.Gateway.String()}}
 	if h.staysInRoutedNetwork(k) {
@@ -156,7 +152,7 @@ func (h *Heir) needsOtherVersion(addr netip.Addr) bool {
 func (h *Heir) matchNetwork(k KeptAddress) Verdict {
 	ifname, was, named := h.in.Interface, k.Network, h.NamesPoolOf(k)
 	switch {
-	case h.switchesPools && !named:
+	case h.switchesPools && !named && !h.namesOnlyMissingPools(k.Addr):
 		return Verdict{}
 	case k.Interface == ifname:
 		return h.matchOwnAddress(k, named)
@@ -212,6 +208,17 @@ func (h *Heir) hasLinkOf(was NetworkConfig) bool {
 // unusable at the moment.
 func (h *Heir) NamesPoolOf(k KeptAddress) bool {
 	return h.isNamed(k.Pool) || slices.ContainsFunc(h.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == k.Pool || p.Spec.Has(k.Addr) })
+}
+
+// namesOnlyMissingPools reports whether no pool exists to which the interface could switch in an address's IP version,
+// although it names some. The address's pool may have had such a name before.
+func (h *Heir) namesOnlyMissingPools(addr netip.Addr) bool {
+	named, _ := h.in.findPoolNames() // An invalid annotation names no pool.
+	names := named.ipv4
+	if addr.Is6() {
+		names = named.ipv6
+	}
+	return len(names) > 0 && !slices.ContainsFunc(h.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Family() == IPVersionOf(addr) })
 }
 
 func (h *Heir) hasSubnetOf(addr netip.Addr) bool {

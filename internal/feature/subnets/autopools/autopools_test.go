@@ -1,11 +1,9 @@
 package autopools
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +16,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/feature/subnets/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/kube/application"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memtest"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -38,7 +35,6 @@ func TestAutomaticPools(t *testing.T) {
 		{"LongSurveyEndsAndHoldsUpNoOtherPool", longSurvey},
 		{"PoolGetsAnotherNameThanOneInADistantNetwork", nameOfDistantPool},
 		{"PlanWaitsUntilTheCachesHaveTheSubnetsNetwork", grownSubnet},
-		{"AddressOfAPoolThatIsGoneCountsForThePoolThatHasIt", formerPools},
 		{"EveryKindOfWorkloadGetsAPoolThatFollowsIt", everyKind},
 		{"PoolKeepsAPinnedAddressAndOutlivesItsApplicationForIt", pinnedAddress},
 		{"KeptPoolServesTheNextWorkloadOfItsKindAndName", keptPool},
@@ -175,49 +171,6 @@ func grownSubnet(s *site) {
 	if err := (&reconciler{Cluster: s.Client}).readSubnetAndPools(s.Context(), &subnetplan.State{Name: s.name, Subnet: cached}); !errors.Is(err, lease.ErrConflict) {
 		s.Errorf("the plan goes on with the pools of the smaller network: %v", err)
 	}
-}
-
-// The first endpoint is older than the controller, the second is newer, and the third outlives its pool.
-func formerPools(s *site) {
-	use := func(pod, last, pool string) {
-		addr := netip.MustParseAddr(s.network + last)
-		detail := apitest.Must[json.RawMessage](s)(cluster.AddressConfig{Pool: pool, Prefix: netip.PrefixFrom(addr, 24)}.Encode())
-		_, err := s.PutEndpoint(s.Context(), lease.Endpoint{
-			Namespace: s.name, Pod: pod, PodUID: pod, Node: "worker", Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr, Detail: detail}},
-		})
-		s.must(err)
-	}
-	awaitCount := func(want int64) {
-		s.Helper()
-		apitest.Eventually(s, func() string {
-			pool := apitest.Must[*v2beta1.SpiderIPPool](s)(s.Kinds().IPPools().Get(s.Context(), "heir", metav1.GetOptions{}))
-			if n := pool.Status.AllocatedIPCount; n == nil || *n != want {
-				return fmt.Sprintf("the pool has the status %+v, want %d addresses in use", pool.Status, want)
-			}
-			return ""
-		})
-	}
-	s.createPool("heir", s.network)
-	s.createPool("third", s.network)
-	_, err := s.Kinds().IPPools().Patch(s.Context(), "heir", "application/merge-patch+json", []byte(`{"spec": {"ips": ["10.6.1.1-10.6.1.9"]}}`), metav1.PatchOptions{})
-	s.must(err)
-	_, stop := s.startController()
-	awaitCount(0)
-	stop()
-	block := apitest.Must[lease.Block](s)(lease.NewBlock(lease.BlockOf(netip.MustParseAddr(s.network + "1"))))
-	block.Claim(lease.Node{Name: "worker", UID: "worker"}, 0b11110)
-	_, err = s.PutBlock(s.Context(), block)
-	s.must(err)
-	use("a", "3", "first")
-	use("c", "1", "third")
-	s.startController()
-	awaitCount(1)
-	use("b", "4", "second")
-	awaitCount(2)
-	s.must(s.Kinds().IPPools().Delete(s.Context(), "third", metav1.DeleteOptions{}))
-	_, err = s.Kinds().IPPools().Patch(s.Context(), "third", "application/merge-patch+json", []byte(`{"metadata": {"finalizers": null}}`), metav1.PatchOptions{})
-	s.must(err)
-	awaitCount(3)
 }
 
 func thirtyApplications(s *site) {
