@@ -13,6 +13,7 @@ import (
 
 func (s *cliSession) newExportCommand() *cobra.Command {
 	format, moved := "yaml", false
+	var onlyPools []string
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Print subnets, pools, networks and who has which address, for another cluster",
@@ -26,6 +27,8 @@ func (s *cliSession) newExportCommand() *cobra.Command {
   kubectl holdfast export > addresses.yaml
   # The addresses of a namespace, for a spreadsheet
   kubectl holdfast export -n shop -o csv > shop.csv
+  # The list for the firewall: what pods have, and what is kept or named for them
+  kubectl holdfast export --pool databases -o csv
   # One namespace moves to the cluster of the context new
   kubectl holdfast export -n shop -o reservation | kubectl apply -f -
   kubectl holdfast export -n shop --moved > shop.yaml &&
@@ -33,19 +36,21 @@ func (s *cliSession) newExportCommand() *cobra.Command {
     kubectl --context new apply -f shop.yaml`,
 		Args: requireArgs(0, 0, "-n NAMESPACE"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			notes, err := s.writeExport(cmd.Context(), format, moved)
+			notes, err := s.writeExport(cmd.Context(), format, moved, onlyPools)
 			s.printLabelled("note", notes)
 			return err
 		},
 	}
 	cmd.Flags().StringVarP(&format, "output", "o", format, "`format`: yaml, csv, or reservation for the SpiderReservedIPs that begin the move of a namespace")
+	cmd.Flags().StringSliceVar(&onlyPools, "pool", nil, "with -o csv, list only the addresses of this `pool`; repeat it for several")
 	cmd.Flags().BoolVar(&moved, "moved", false, "let the other cluster assign only the addresses that this one has reserved as moved")
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "export all namespaces, which is the default")
+	completeFlag(cmd, "pool", s.completeNames(pools))
 	completeFlag(cmd, "output", fixedWords("yaml", "csv", "reservation"))
 	return cmd
 }
 
-func (s *cliSession) writeExport(ctx context.Context, format string, moved bool) (notes []string, err error) {
+func (s *cliSession) writeExport(ctx context.Context, format string, moved bool, onlyPools []string) (notes []string, err error) {
 	namespace := *s.flags.Namespace
 	if s.allNamespaces {
 		namespace = ""
@@ -56,6 +61,8 @@ func (s *cliSession) writeExport(ctx context.Context, format string, moved bool)
 		return nil, fmt.Errorf("there is no output format %q: type -o yaml, csv or reservation", format)
 	case moved && format != "yaml":
 		return nil, fmt.Errorf("--moved prints manifests: leave out -o %s", format)
+	case len(onlyPools) > 0 && format != "csv":
+		return nil, errors.New("--pool limits the list of addresses: add -o csv")
 	case isMove && namespace == "":
 		return nil, errors.New("the namespace that moves is missing: name it with -n")
 	}
@@ -72,7 +79,7 @@ func (s *cliSession) writeExport(ctx context.Context, format string, moved bool)
 	case err != nil:
 		return nil, err
 	case format == "csv":
-		return objects.WriteCSV(s.out)
+		return objects.WriteCSV(s.out, onlyPools...)
 	case namespace != "" && !objects.HasNamespace(namespace):
 		return nil, fmt.Errorf("there is no namespace %s: name another with -n, or type -A for all", namespace)
 	case format == "reservation":

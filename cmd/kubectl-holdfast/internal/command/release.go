@@ -120,6 +120,8 @@ func planRelease(ctx context.Context, r *reader.Reader, records *reader.AddressR
 		return planDeletionOfEndpoint(ctx, r, records, a, "SpiderEndpoint "+pod+" had kept it for its first pod, and is deleted with all its addresses")
 	case a.Retained:
 		return planDeletionOfEndpoint(ctx, r, records, a, "its StatefulSet had asked to keep it for "+pod)
+	case a.NamedBy.Kind != "":
+		return releasePlan{}, fmt.Errorf("%s names it: take it out of its annotations, or delete that", a.NamedBy)
 	case a.Wanted:
 		return releasePlan{}, fmt.Errorf("%s wants it: %s", a.KeptBy, selection.HowToRenumber(cmp.Or(a.Namespace, "default"), a.Address))
 	case !isLeased:

@@ -5,7 +5,7 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
-	"net/netip"
+	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/runtime"
@@ -13,17 +13,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// WriteCSV writes a header and one row for each address that is in use or kept, as RFC 4180 describes. It returns a
-// note about each record that it could not decode.
-func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
+// WriteCSV writes a header and one row for each address that is in use or kept, as RFC 4180 describes. If onlyPools has
+// names, the rows are only those of these pools. It returns a note about each record that it could not decode.
+func (o *Objects) WriteCSV(out io.Writer, onlyPools ...string) (notes []string, err error) {
 	pools := make([]*v2beta1.SpiderIPPool, len(o.Pools))
 	for i, u := range o.Pools {
 		pools[i] = &v2beta1.SpiderIPPool{}
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, pools[i]); err != nil {
 			return nil, fmt.Errorf("decode pool %s: %w", u.GetName(), err)
+		}
+	}
+	for _, name := range onlyPools {
+		if poolNamed(pools, name) == nil {
+			return nil, fmt.Errorf("there is no pool %s: kubectl get spiderippools lists them", name)
 		}
 	}
 	records, notes := o.addressRecords()
@@ -33,9 +39,13 @@ func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
 	}
 	rows := [][]string{{"address", "pool", "namespace", "kind", "name", "interface", "owner", "node", "state"}}
 	for addr, e := range holder.Find(records, holder.PolicyForPoolStatus(holder.PoolScope{})).Holders() {
-		h, pool := e.Holder, cmp.Or(e.Pool, firstPoolOf(pools, addr))
+		h, pool := e.Holder, e.Pool
+		if now := selection.PoolNow(addr, poolNamed(pools, e.Pool), func() []*v2beta1.SpiderIPPool { return pools }); now != nil {
+			pool = now.Name
+		}
+		ofOtherPool := len(onlyPools) > 0 && !slices.Contains(onlyPools, pool)
 		ofOtherNamespace := o.Namespace != "" && h.Namespace != o.Namespace
-		if pool == "" || ofOtherNamespace || e.Unverified {
+		if pool == "" || ofOtherPool || ofOtherNamespace || e.Unverified {
 			continue
 		}
 		kind, state, owner := cmp.Or(h.ObjectKind, "Pod"), "assigned", ""
@@ -45,7 +55,9 @@ func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
 		if !live[e.PodUID] {
 			state, e.Node = "kept", ""
 		}
-		if of, ok := o.View.Endpoints[h.Key()]; ok && of.Record.OwnerName != "" {
+		if h.Kind == lease.HolderWorkload {
+			owner = h.ObjectKind + "/" + h.Name
+		} else if of, ok := o.View.Endpoints[h.Key()]; ok && of.Record.OwnerName != "" {
 			owner = of.Record.OwnerKind + "/" + of.Record.OwnerName
 		}
 		rows = append(rows, []string{addr.String(), pool, h.Namespace, kind, h.Name, h.Interface, owner, e.Node, state})
@@ -73,11 +85,11 @@ func (o *Objects) addressRecords() (records holder.ClusterObjects, notes []strin
 	return records, notes
 }
 
-func firstPoolOf(pools []*v2beta1.SpiderIPPool, addr netip.Addr) string {
-	if matching := holder.PoolsContaining(pools, addr); len(matching) > 0 {
-		return matching[0].Name
+func poolNamed(pools []*v2beta1.SpiderIPPool, name string) *v2beta1.SpiderIPPool {
+	if i := slices.IndexFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == name }); i >= 0 {
+		return pools[i]
 	}
-	return ""
+	return nil
 }
 
 // neutralizeFormula puts an apostrophe before a cell that a spreadsheet would evaluate. Tenants choose the names of

@@ -84,6 +84,8 @@ type AddressDescription struct {
 	// Wanted is set if an owner, such as a StatefulSet, keeps the address for its next pod. It is also set if
 	// the records that would rule this out could not be read.
 	Wanted bool `json:"wanted,omitempty"`
+	// NamedBy is set if nothing keeps the address but a workload that names it.
+	NamedBy lease.Workload `json:"-"`
 	// Retained is set if a StatefulSet had asked to keep the address after a scale-down or deletion.
 	Retained bool `json:"retained,omitempty"`
 	// Awaited is set if a SpiderEndpoint from an export or a backup keeps the address for its first pod.
@@ -192,6 +194,9 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	if i := slices.IndexFunc(holders, func(e holder.Evidence) bool { return e.Pool != "" }); i >= 0 && v.Pools == nil {
 		a.Pools = []string{holders[i].Pool} // The user may not read pools, and the SpiderEndpoint names this one.
 	}
+	if w, isNamed := block.NamedBy(addr); isNamed {
+		a.keepForWorkload(w)
+	}
 	unused := a.State == Free || a.State == HeldByNode
 	if by := namesOfPoolsOffering(v.Reserved, addr); len(by) > 0 && unused {
 		a.State, a.KeptBy = Reserved, "SpiderReservedIP "+by[0]
@@ -210,6 +215,18 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 		}
 	}
 	return a
+}
+
+// keepForWorkload adds that a workload names the address. Once its pod has a pin, that says more.
+func (a *AddressDescription) keepForWorkload(w lease.Workload) {
+	by := w.String() + ", which names it"
+	switch {
+	case a.State == Free, a.State == HeldByNode, a.State == CoolingDown:
+		a.State, a.KeptBy, a.Wanted, a.NamedBy = KeptForOwnersNextPod, by, true, w
+		a.Namespace, a.Pod, a.Interface, a.Container, a.Until = w.Namespace, "", "", "", time.Time{}
+	case !a.Wanted && a.KeptBy != "":
+		a.KeptBy += "; then " + by
+	}
 }
 
 func isPin(e holder.Evidence) bool { return e.Pinned || e.Holder.Kind == lease.HolderIPAMClaim }

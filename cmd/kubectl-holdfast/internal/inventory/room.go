@@ -107,12 +107,12 @@ func (r *Records) PoolsContaining(addr netip.Addr) []string {
 	return namesOfPoolsOffering(r.Pools, addr)
 }
 
-// LeasedOrPinnedAddresses returns the addresses of a set that are leased or pinned, in order. A nil set stands
+// LeasedOrPinnedAddresses returns the addresses of a set that are leased, pinned or named, in order. A nil set stands
 // for all addresses.
 func (r *Records) LeasedOrPinnedAddresses(set *netipx.IPSet) (taken []netip.Addr) {
 	for _, prefix := range slices.SortedFunc(maps.Keys(r.Blocks), func(x, y netip.Prefix) int { return x.Addr().Compare(y.Addr()) }) {
 		b := r.Blocks[prefix]
-		for offset := range (b.Leased() | b.Pinned()).Offsets() {
+		for offset := range (^b.Claimable()).Offsets() {
 			if addr := b.Addr(offset); set == nil || set.Contains(addr) {
 				taken = append(taken, addr)
 			}

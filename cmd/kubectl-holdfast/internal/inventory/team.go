@@ -43,13 +43,14 @@ func (r *Records) IsHidden(namespace string) bool {
 	return r.Team != nil && namespace != "" && !r.Team.Namespaces.Has(namespace)
 }
 
-// NamespacesWith returns the namespaces that have one of the addresses, by pins and the status of the pools. Team must be set.
+// NamespacesWith returns the namespaces that have one of the addresses, by their blocks and the status of the pools. Team must be set.
 func (r *Records) NamespacesWith(addrs []netip.Addr) sets.Set[string] {
 	all := sets.New[string]()
 	for _, addr := range addrs {
 		pin, _ := r.BlockOf(addr).PinAt(addr)
 		namespace, _, _ := strings.Cut(r.Team.pods[addr], "/")
-		all.Insert(namespace, pin.Holder().Namespace)
+		workload, _ := r.BlockOf(addr).NamedBy(addr)
+		all.Insert(namespace, pin.Holder().Namespace, workload.Namespace)
 	}
 	return all
 }

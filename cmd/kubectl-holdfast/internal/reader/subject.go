@@ -11,11 +11,14 @@ import (
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/diagnose/view"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/naming"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/survey"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
@@ -205,11 +208,36 @@ func (r *Reader) RecordsOfWorkload(ctx context.Context, kind manifest.Kind, name
 		isKept := kind.Kind == "StatefulSet" && set == name && e.Record.Sticky && !identity.IsMachineEndpoint(&e.Record)
 		return !isKept && !isMember[key]
 	})
-	if len(pods)+len(l.found.EffectiveEndpoints()) == 0 {
-		_, err := r.ReadWorkload(ctx, kind, cmp.Or(namespace, metav1.NamespaceDefault), name)
-		return &l.found, err
+	stored, err := r.ReadWorkload(ctx, kind, cmp.Or(namespace, metav1.NamespaceDefault), name)
+	switch {
+	case err == nil:
+		err = l.loadNamedAddresses(ctx, stored)
+	case len(pods)+len(l.found.EffectiveEndpoints()) > 0:
+		err = nil // Its pods and their addresses may outlive a workload.
+	}
+	if err != nil {
+		return nil, err
 	}
 	return &l.found, l.loadAddressesOf(ctx, pods)
+}
+
+// loadNamedAddresses adds the addresses that are kept for a workload because it names them.
+func (l *addressRecordsLoader) loadNamedAddresses(ctx context.Context, stored *manifest.Files) error {
+	for _, w := range stored.Workloads() {
+		listed := naming.NamedByTemplate(w.Kind, selection.DecodePod(w.Pods[0], identity.AddressKeepingRules{})).Addrs
+		if len(listed) == 0 {
+			continue
+		}
+		if err := l.loadBlocksOf(ctx, listed); err != nil {
+			return err
+		}
+		for _, addr := range listed {
+			if by, _ := l.found.BlockOf(addr).NamedBy(addr); by == naming.Workload(w.Kind, w.Namespace, w.Name) {
+				l.found.Addresses = append(l.found.Addresses, addr)
+			}
+		}
+	}
+	return nil
 }
 
 // loadAddressesOf reads the records of the addresses of some pods, and of the SpiderEndpoints that are loaded.
@@ -266,10 +294,11 @@ func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, 
 // collectPodAddresses adds the pods' addresses to l.found.Addresses. It takes them from SpiderEndpoints, from
 // the journals of the pods' nodes and from the pods' status.
 func (l *addressRecordsLoader) collectPodAddresses(pods []*corev1.Pod) {
-	isAdded := map[netip.Addr]bool{}
+	added := sets.New(l.found.Addresses...)
 	add := func(addr netip.Addr) {
-		if !isAdded[addr] {
-			l.found.Addresses, isAdded[addr] = append(l.found.Addresses, addr), true
+		if !added.Has(addr) {
+			l.found.Addresses = append(l.found.Addresses, addr)
+			added.Insert(addr)
 		}
 	}
 	for _, e := range l.found.EffectiveEndpoints() {

@@ -227,7 +227,7 @@ func (l *addressRecordsLoader) judgePlan(ctx context.Context, plan *why.Plan) ([
 	obstacles, held := map[netip.Addr]why.Obstacle{}, map[string]int64{}
 	for _, a := range l.found.DescribeAddresses(static...) {
 		if holder := describeHolder(&a); holder != "" {
-			obstacles[a.Address] = why.Obstacle{Namespace: a.Namespace, Pod: a.Pod, Text: "taken by " + holder}
+			obstacles[a.Address] = why.Obstacle{Namespace: a.Namespace, Pod: a.Pod, NamedBy: a.NamedBy, Text: "taken by " + holder}
 		} else if name, ok := l.findReservation(a.Address); ok {
 			obstacles[a.Address] = why.Obstacle{Text: "reserved by SpiderReservedIP " + name}
 		}

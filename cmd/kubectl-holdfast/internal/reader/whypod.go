@@ -174,7 +174,7 @@ func (r *Reader) checkAvailability(ctx context.Context, c *why.PoolChoiceInputs,
 		}
 		a := found.DescribeAddresses(addr)[0]
 		isOwn := a.Namespace == iface.Namespace && a.Pod == iface.Pod
-		if holder := (why.Holder{Text: describeHolder(&a)}); holder.Text != "" && !isOwn {
+		if holder := (why.Holder{Text: describeHolder(&a), NamedBy: a.NamedBy}); holder.Text != "" && !isOwn {
 			if pod, err := r.GetPod(ctx, a.Namespace, a.Pod); err == nil {
 				holder.Pod = pod
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
@@ -59,6 +60,8 @@ func (a *InterfacePoolChoice) has(addr netip.Addr) bool {
 type Holder struct {
 	Text string
 	Pod  *corev1.Pod
+	// NamedBy is set if no pod has the address, and a workload names it.
+	NamedBy lease.Workload
 }
 
 // SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
@@ -70,7 +73,9 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools forecast.PoolsB
 		return
 	}
 	for _, addr := range a.Asks {
-		if holder, taken := holders[addr]; taken && a.needsAddress(selection.IPVersionOf(addr)) {
+		if holder, taken := holders[addr]; a.belongsTo(holder.NamedBy) {
+			a.freed = append(a.freed, addr)
+		} else if taken && a.needsAddress(selection.IPVersionOf(addr)) {
 			cure := "choose another address, or wait until it is free"
 			if f, isOwnPredecessor := forecast.JudgeHolder(a.input.Decoded, holder.Pod); isOwnPredecessor {
 				cure = f.Error()

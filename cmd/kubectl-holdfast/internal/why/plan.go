@@ -92,6 +92,8 @@ type demand struct {
 type Obstacle struct {
 	// Namespace and Pod name the pod that has the address, or for which it is kept. They are empty otherwise.
 	Namespace, Pod string
+	// NamedBy is set if no pod has the address, and a workload names it.
+	NamedBy lease.Workload
 	// Text describes the holder or the reservation, such as "taken by pod shop/db-0".
 	Text string
 }
@@ -251,6 +253,9 @@ func (p *Plan) Judge(obstacles map[netip.Addr]Obstacle, held map[string]int64) [
 		if !blocked {
 			left[p.poolOfStaticAddress(byAddress[addr][0], addr)]--
 		}
+		if p.stopsNaming(obstacle.NamedBy, addr) {
+			obstacle = Obstacle{}
+		}
 		judgeStaticAddress(addr, byAddress[addr], obstacle)
 	}
 	p.judgeDemands(left)
@@ -283,9 +288,9 @@ func judgeStaticAddress(addr netip.Addr, rows []*plannedInterface, obstacle Obst
 		case row.pods > 1 && !w.HasNamedPods():
 			row.fail("%s", new(w.SameAddress(row.pods, addr)))
 		case row.has(addr), isHolder:
-		case obstacle.Text != "":
+		case obstacle.Text != "" && !row.belongsTo(obstacle.NamedBy):
 			row.fail("%s is %s: choose another address, or wait until it is free", addr, obstacle.Text)
-		case second >= 0:
+		case second >= 0 && obstacle.Text == "":
 			rival := first
 			if !isRival(first, row) {
 				rival = rows[second]

@@ -95,7 +95,7 @@ type InterfacePoolChoice struct {
 	// candidates are the nodes to which the explanation applies, and masters are the links that the network needs there.
 	candidates []*corev1.Node
 	masters    []string
-	// freed lists the kept addresses that are released before the pod starts.
+	// freed lists the kept addresses that are released before the pod starts, and those that its workload names for it.
 	freed []netip.Addr
 }
 
