@@ -75,7 +75,7 @@ func (h *sim) startController(c *simController) {
 	}
 	options := manager.Options{
 		Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name),
-		EndpointSlices: true, ReplacePods: true, WebhookAddress: "memory",
+		EndpointSlices: true, ReplacePods: true, WatchWorkloads: true, WebhookAddress: "memory",
 	}
 	h.logf("%s starts", p.name)
 	go func() {

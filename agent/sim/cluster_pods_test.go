@@ -60,6 +60,8 @@ type simPod struct {
 	named bool
 	// static are the addresses that it asks for on its first interface, by ordinal.
 	static []netip.Addr
+	// formers are the free addresses that its identity had before it was released.
+	formers []netip.Addr
 	// restored is set if it was created without a StatefulSet, under the name of one's
 	// pod, and adopted if the StatefulSet has become its owner since.
 	restored bool
@@ -171,7 +173,7 @@ const simElsewhere = "192.168.0.1"
 // create creates a pod that is bound to no node.
 func (h *sim) create(p *simPod) {
 	p.namespace, p.number, p.doubled = cmp.Or(p.namespace, simNamespace), len(h.every), map[netip.Addr]bool{}
-	p.ranWith = map[netip.Addr]bool{}
+	p.ranWith, p.formers = map[netip.Addr]bool{}, h.formersOf(p)
 	pod := &corev1.Pod{
 		Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations(""),
 		Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},

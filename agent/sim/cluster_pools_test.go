@@ -49,6 +49,9 @@ func (h *sim) foundWorkloads() {
 		if s.namesSubnet = h.plays.subnets && name == "web"; s.namesSubnet {
 			s.template = oneOf(h, simTemplate{simFirst: simApps()}, simTemplate{simFirst: simNet(), "net1": simApps()})
 		}
+		if h.seed%6 == 0 { // In the other runs, only the pods show their addresses.
+			s.names = h.choices(s)
+		}
 		h.sets = append(h.sets, s)
 	}
 	h.foundMachines()

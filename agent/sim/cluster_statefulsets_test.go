@@ -3,12 +3,14 @@ package sim
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
@@ -33,6 +35,8 @@ type simSet struct {
 	single bool
 	// template has the networks of its pods. Without it, they have one or two interfaces in [simNet].
 	template simTemplate
+	// names has the static addresses in its template.
+	names []netip.Addr
 }
 
 // scale changes what a StatefulSet wants, and creates it if it is not there.
@@ -44,6 +48,10 @@ func (h *sim) scale(s *simSet, start, replicas int32) {
 	}
 	if s.namesSubnet {
 		set.Spec.Template.Annotations = subnetAnnotations(s.template)
+	}
+	if s.names != nil {
+		key, list := (&simPod{static: s.names}).choosing()
+		metav1.SetMetaDataAnnotation(&set.Spec.Template.ObjectMeta, key, list)
 	}
 	if old := memapi.Get[*appsv1.StatefulSet](h.api, s.resource(), memapi.KeyOf(set)); old != nil {
 		set.UID = old.UID

@@ -79,6 +79,7 @@ func (h *sim) checkDuties() {
 		}
 	}
 	h.checkPoolStatus()
+	h.checkPoolsOfAddresses()
 }
 
 // checkPoolStatus fails unless the pools list the addresses of the running pods, and none that is free.
@@ -86,7 +87,9 @@ func (h *sim) checkPoolStatus() {
 	listed := map[netip.Addr]bool{}
 	isFree := func(addr netip.Addr) bool {
 		inEndpoint := func(e lease.Endpoint) bool { return e.Has(addr) } // [sim.agreeOnNames] judges the endpoints.
-		return h.pinAt(addr).Addr != addr && !slices.ContainsFunc(h.storedEndpoints(), inEndpoint)
+		b := h.blocksByPrefix()[lease.BlockOf(addr)]
+		_, isNamed := b.NamedBy(addr)
+		return h.pinAt(addr).Addr != addr && !isNamed && !slices.ContainsFunc(h.storedEndpoints(), inEndpoint)
 	}
 	for _, pool := range h.pools() {
 		allocations, err := v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)

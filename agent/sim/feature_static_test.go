@@ -33,7 +33,7 @@ func simStatic(n int) netip.Addr { return netip.MustParseAddr(fmt.Sprintf("10.0.
 // choices returns the addresses that a StatefulSet's pods ask for, by ordinal.
 func (h *sim) choices(s *simSet) (static []netip.Addr) {
 	if s.name != "db" || h.seed%3 > 0 {
-		return nil
+		return s.names
 	}
 	for i := range 2 * simReplicas {
 		static = append(static, simStatic(i))

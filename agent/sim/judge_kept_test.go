@@ -57,11 +57,13 @@ func (h *sim) countHomes(p *simPod, ifname string) (n int) {
 
 // forgetHomes drops the homes of identities that are neither wanted nor retained any more.
 func (h *sim) forgetHomes() {
-	h.dropHomes(func(at simPlace, _ simHome) bool {
+	h.dropHomes(func(at simPlace, home simHome) bool {
 		if h.wanted(at.identity) {
 			return false
 		}
-		h.retained[at.identity] = h.retains(at.identity)
+		if h.retained[at.identity] = h.retains(at.identity); !h.retained[at.identity] {
+			h.noteFormer(at.identity, home.addr)
+		}
 		return !h.retained[at.identity]
 	})
 }

@@ -36,7 +36,9 @@ func (h *sim) forgetTakenRequests() {
 		}
 		inEndpoint := func(e lease.Endpoint) bool { return e.Has(want.addr) && e.Pod != at.identity }
 		pin := h.pinAt(want.addr)
-		return cmp.Or(pin.Identity.Pod, at.identity) != at.identity || pin.Holder().Kind == lease.HolderSeveralPods ||
+		b := h.blocksByPrefix()[lease.BlockOf(want.addr)]
+		_, isNamed := b.NamedBy(want.addr)
+		return isNamed || cmp.Or(pin.Identity.Pod, at.identity) != at.identity || pin.Holder().Kind == lease.HolderSeveralPods ||
 			slices.ContainsFunc(h.nodes, inJournal) || slices.ContainsFunc(h.storedEndpoints(), inEndpoint) || h.isFromBefore(want.addr)
 	})
 }

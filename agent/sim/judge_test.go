@@ -145,6 +145,8 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		h.checkNetwork(p, ifname, addr)
 		h.checkPart(p, ifname, addr)
 		h.checkClaimed(p, addr)
+		h.checkNamed(p, addr)
+		h.checkFormer(p, ifname, addr)
 		h.checkNodesAddress(p, addr)
 		h.checkApplication(p, s, addr)
 		p.answeredWith = append(p.answeredWith, addr)
@@ -241,6 +243,8 @@ func (h *sim) check() {
 	h.leaveParts()
 	h.checkKept(blocks)
 	h.noteClaimed(blocks)
+	h.noteNamed(blocks)
+	h.followFormers(blocks)
 	h.checkClosed()
 	h.checkRetained()
 	h.checkAwaited(blocks)
@@ -618,7 +622,7 @@ func (h *sim) serve() {
 func (h *sim) held() string {
 	var s strings.Builder
 	for _, b := range h.storedBlocks() {
-		fmt.Fprintln(&s, b.Leases, b.Pins)
+		fmt.Fprintln(&s, b.Leases, b.Pins, b.Namings)
 	}
 	for _, e := range h.storedEndpoints() {
 		fmt.Fprintln(&s, e.Pod, e.PodUID, e.Addresses)
@@ -690,7 +694,7 @@ func (h *sim) waiting() (pods []*simPod) {
 // finish deletes every pod and looks for addresses that are lost.
 func (h *sim) finish() {
 	for _, s := range h.sets {
-		s.retention = ""
+		s.retention, s.names = "", nil
 		h.scale(s, 0, 0)
 	}
 	for _, m := range h.machines {
@@ -702,6 +706,7 @@ func (h *sim) finish() {
 		}
 	}
 	h.evictTenant()
+	h.deleteNamers()
 	for round := 0; len(h.pods) > 0; round++ {
 		for _, name := range h.names() {
 			if p := h.pods[name]; !p.leaving {

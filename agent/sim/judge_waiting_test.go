@@ -93,6 +93,11 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 		for _, pin := range b.Pins {
 			used[pin.Addr] = keeps(pin.Addr, pin.Identity)
 		}
+		for _, n := range b.Namings {
+			if _, isPinned := b.PinAt(n.Addr); !isPinned {
+				used[n.Addr] = h.isNamedByOther(p, n)
+			}
+		}
 		for _, l := range b.Leases {
 			for offset := range l.Addrs.Offsets() {
 				used[b.Addr(offset)] = used[b.Addr(offset)] || h.mayStayLeased(l.Node, b.Addr(offset))

@@ -31,6 +31,7 @@ func (h *sim) actions() []simAction {
 	return []simAction{
 		{name: "create", weight: 40, do: h.createStateless},
 		{name: "choose", weight: 8, do: h.choose},
+		{name: "name", weight: 3, do: h.changeNamer},
 		{name: "scale", weight: 16, do: func() {
 			s := h.sets[h.random.IntN(len(h.sets))]
 			h.scale(s, s.start, int32(h.random.IntN(simReplicas+1)))

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/testing/memapi"
 )
 
@@ -21,6 +22,8 @@ type simScenario struct {
 	plays simFeatures
 	// before runs when pools and nodes exist, and no controller has started. It may be nil.
 	before, script func(h *sim)
+	// config changes the settings. It may be nil.
+	config func(*daemon.Config)
 }
 
 // simPlainSeed is a seed whose number chooses no feature.
@@ -36,6 +39,9 @@ func playScenarios(t *testing.T, scenarios map[string]simScenario) {
 func (s simScenario) play(h *sim) {
 	h.plays, h.calm, h.inOrder = s.plays, true, true
 	h.sets = []*simSet{{name: "web", template: inNet(false)}}
+	if s.config != nil {
+		s.config(&h.config)
+	}
 	h.foundCluster()
 	h.putPool("four", simNet().subnet, usual("four"))
 	if h.plays.subnets {

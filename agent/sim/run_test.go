@@ -121,6 +121,9 @@ type sim struct {
 	subnets *simSubnets
 	// claimed has the claim that has an address.
 	claimed map[netip.Addr]simClaim
+	// named has the workload for which each free address is kept, and formers the identities that were released.
+	named   map[netip.Addr]lease.Workload
+	formers map[netip.Addr]simFormer
 	// uninjected is the name of a pod that the webhook will miss.
 	uninjected string
 	// undone is set if the last deletion of the pool storage was taken back. undoneInTerm counts the
@@ -229,6 +232,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		claimed: map[netip.Addr]simClaim{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
+	h.named, h.formers = map[netip.Addr]lease.Workload{}, map[netip.Addr]simFormer{}
 	h.requested, h.promised = map[simPlace]simHome{}, map[netip.Addr]simPromise{}
 	h.touched, h.moving, h.wire = newSimTouched(), map[string]string{}, newSimWire()
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
@@ -479,7 +483,7 @@ func (h *sim) pause(d time.Duration) {
 func (h *sim) String() string {
 	var s strings.Builder
 	for _, b := range h.storedBlocks() {
-		fmt.Fprintf(&s, "%s@%s leases %v pins %v\n", b.Name(), b.Version, b.Leases, b.Pins)
+		fmt.Fprintf(&s, "%s@%s leases %v pins %v named %v former %v\n", b.Name(), b.Version, b.Leases, b.Pins, b.Namings, b.Formers)
 	}
 	for _, e := range h.storedEndpoints() {
 		fmt.Fprintf(&s, "endpoint %s@%s of uid %s on %s sticky %t: %v\n", e.Pod, e.Version, e.PodUID, e.Node, e.Sticky, describe(e.Addresses))

@@ -234,7 +234,7 @@ func (h *sim) inTurn(phases ...func()) {
 
 // checkAtRest lets all pods start, and fails unless all records agree.
 func (h *sim) checkAtRest() {
-	h.inTurn(h.serve, h.awaitLeakTimers, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkPlacement, h.checkSubnetIsSettled)
+	h.inTurn(h.serve, h.awaitLeakTimers, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkNamingsAtRest, h.checkPlacement, h.checkSubnetIsSettled)
 }
 
 // A worker plays consecutive seeds, in a process of its own because a process has one thread for it. Its parent passes
