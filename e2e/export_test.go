@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 )
 
 func TestExportAndVeleroBringAddressesBack(t *testing.T) {
@@ -81,10 +82,13 @@ func TestExportAndVeleroBringAddressesBack(t *testing.T) {
 func (s *scenario) awaitUnpinned(of map[string]netip.Addr) {
 	s.Helper()
 	s.await(time.Minute, "pins and endpoints are gone", func(ctx context.Context) error {
+		pins, err := s.pins(ctx)
+		if err != nil {
+			return err
+		}
 		for name, addr := range of {
-			left, err := s.cluster.Kubectl(ctx, "", "get", "--namespace", s.namespace, "--ignore-not-found", "-o", "json",
-				"spiderendpoint/"+name, "ipblock/"+lease.Name(lease.BlockOf(addr)))
-			if err != nil || strings.Contains(left, name) {
+			left, err := s.cluster.Kubectl(ctx, "", "get", "--namespace", s.namespace, "--ignore-not-found", "-o", "name", "spiderendpoint/"+name)
+			if err != nil || left != "" || slices.ContainsFunc(pins, func(p v1alpha1.Pin) bool { return p.Address == addr.String() }) {
 				return fmt.Errorf("%s still has %s (%v)", name, addr, err)
 			}
 		}
