@@ -82,13 +82,19 @@ type examples struct {
 	pools   []v2beta1.SpiderIPPool
 }
 
+// applyAll applies the documents of an example. Afterwards the pools have to pass the webhook's rules.
 func (e *examples) applyAll(page, text string) {
 	for document := range strings.SplitSeq(text, "\n---\n") {
 		e.apply(page, document)
 	}
+	for _, pool := range e.pools {
+		if err := admission.ValidatePool(&pool, nil, e.pools, admission.Rules{}).ToAggregate(); err != nil {
+			e.Fatalf("%s: pool %s: %v, after:\n%s", page, pool.Name, err, text)
+		}
+	}
 }
 
-// apply applies an example if the API server knows its kind. A pool has to pass the webhook's rules too.
+// apply applies a document if the API server knows its kind.
 func (e *examples) apply(page, document string) {
 	var object unstructured.Unstructured
 	err := yaml.Unmarshal([]byte(document), &object.Object)
@@ -102,10 +108,8 @@ func (e *examples) apply(page, document string) {
 	}
 	if err == nil && object.GetKind() == "SpiderIPPool" {
 		var pool v2beta1.SpiderIPPool
-		if err = yaml.Unmarshal([]byte(document), &pool); err == nil {
-			err = admission.ValidatePool(&pool, nil, e.pools, admission.Rules{}).ToAggregate()
-		}
-		e.pools = append(e.pools, pool)
+		err = yaml.Unmarshal([]byte(document), &pool)
+		e.pools = append(slices.DeleteFunc(e.pools, func(p v2beta1.SpiderIPPool) bool { return p.Name == pool.Name }), pool)
 	}
 	if err != nil {
 		e.Errorf("%s: %v:\n%s", page, err, document)
