@@ -57,7 +57,7 @@ func indexPoolsThat(match func(*v2beta1.SpiderIPPool) bool) func(*v2beta1.Spider
 func NewFactsReader(client *cluster.Client, facts forecast.Facts, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *FactsReader {
 	r := &FactsReader{client: client, facts: facts, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
-		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
+		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions, AllocatedIPCount: p.Status.AllocatedIPCount} // The list grows with the pods.
 	}, Indexers: cache.TypedIndexers[*v2beta1.SpiderIPPool]{
 		indexOfDefaultPools: indexPoolsThat(func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Default }),
 		indexOfLimitedPools: indexPoolsThat(forecast.LimitsNodes),

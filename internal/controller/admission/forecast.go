@@ -121,6 +121,7 @@ func (h *Handler) judgeWorkload(ctx context.Context, q *admissionv1.AdmissionReq
 	if err != nil {
 		return nil, err
 	}
+	facts.NamedForOthers = func(pool *v2beta1.SpiderIPPool) int64 { return h.countNamedForOthers(ctx, w, facts, pool) }
 	found := facts.JudgeWorkload(ctx, w)
 	if slices.ContainsFunc(found, dependsOnPools) { // The cache may lack a pool that was applied a moment ago.
 		if facts.Pools, err = h.reader.poolsByName(ctx); err != nil {

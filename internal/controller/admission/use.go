@@ -185,7 +185,8 @@ func (r apiReader) listPoolsWithLabels(ctx context.Context, selector string) ([]
 	var pools []v2beta1.SpiderIPPool
 	options := metav1.ListOptions{Limit: poolsPerListPage, LabelSelector: selector}
 	err := kube.ForEachListed(ctx, r.kinds.IPPools().List, options, func(p *v2beta1.SpiderIPPool) {
-		pools = append(pools, v2beta1.SpiderIPPool{TypeMeta: p.TypeMeta, ObjectMeta: p.ObjectMeta, Spec: p.Spec})
+		count := v2beta1.IPPoolStatus{AllocatedIPCount: p.Status.AllocatedIPCount}
+		pools = append(pools, v2beta1.SpiderIPPool{TypeMeta: p.TypeMeta, ObjectMeta: p.ObjectMeta, Spec: p.Spec, Status: count})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list pools: %w", err)

@@ -45,7 +45,7 @@ func (f *Facts) JudgeWorkload(ctx context.Context, w *Workload) []Finding {
 			static := i.Selected.Chosen
 			switch n := slices.IndexFunc(static, func(s selection.StaticAddress) bool { return selection.IPVersionOf(s.Addr) == version }); {
 			case n < 0:
-				found.add(w.judgePools(i, i.Selected.Of(version))...)
+				found.add(f.judgePools(w, i, i.Selected.Of(version))...)
 			case !slices.ContainsFunc(last, func(other *Interface) bool { return slices.Contains(other.Selected.Chosen, static[n]) }):
 				// Each pod asks for another address.
 			case w.Replicas > 1:
@@ -89,11 +89,11 @@ func (w *Workload) SameAddress(pods int64, addr netip.Addr) Finding {
 
 // judgePools compares the number of pods with the size of their pools of one IP version. The pods of a Job take turns, and
 // those of a StatefulSet that exists may keep addresses of other pools, so it is counted only when it grows.
-func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Finding {
+func (f *Facts) judgePools(w *Workload, i *Interface, pools []*v2beta1.SpiderIPPool) []Finding {
 	if len(pools) == 0 || strings.HasSuffix(w.Kind, "Job") || w.MayKeepOtherAddresses && !w.Grows {
 		return nil
 	}
-	var size int64
+	var size, named int64
 	var names []string
 	routers := selection.FindRouters(i.Input.Pools.List())
 	for _, pool := range pools {
@@ -101,13 +101,21 @@ func (w *Workload) judgePools(i *Interface, pools []*v2beta1.SpiderIPPool) []Fin
 		if err != nil || pool.Spec.PerNode != nil || application.IsAutomatic(pool) {
 			return nil
 		}
-		if size, names = size+min(v2beta1.Count(routers.LeaveOut(addrs)), w.Replicas+1), append(names, pool.Name); size > w.Replicas {
+		usable := v2beta1.Count(routers.LeaveOut(addrs))
+		if f.NamedForOthers != nil {
+			n := min(f.NamedForOthers(pool), usable)
+			usable, named = usable-n, named+n
+		}
+		if size, names = size+min(usable, w.Replicas+1), append(names, pool.Name); size > w.Replicas {
 			return nil
 		}
 	}
 	has := fmt.Sprintf("there are only %d addresses for %s, in pool %s", size, i.Input.Interface, strings.Join(names, ", "))
 	if size == 1 {
 		has = fmt.Sprintf("there is only one address for %s, in pool %s", i.Input.Interface, strings.Join(names, ", "))
+	}
+	if named > 0 {
+		has += fmt.Sprintf(", besides %d that other workloads name", named)
 	}
 	if w.MayKeepOtherAddresses {
 		has += ", unless its pods keep addresses of another pool"

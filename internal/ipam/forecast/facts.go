@@ -49,6 +49,8 @@ type Facts struct {
 	Pools selection.Pools
 	// Reservation returns the name of a SpiderReservedIP that has an address. It may be nil.
 	Reservation func(netip.Addr) (name string, ok bool)
+	// NamedForOthers counts the addresses of a pool that are kept for other workloads. It may be nil.
+	NamedForOthers func(*v2beta1.SpiderIPPool) int64
 	// Namespace is the metadata of the pod's namespace. It may be nil.
 	Namespace *metav1.PartialObjectMetadata
 	// Networks holds the networks by namespace/name. The key "" is the nodes' default network. An absent one is unknown.

@@ -61,6 +61,10 @@ func TestSecondWorkloadThatNamesAnAddressIsTold(t *testing.T) {
 	c.warns("another workload", names("Job", "10.158.7.1"), kept)
 	c.warns("a pod", names("Pod", "10.158.7.1"), kept)
 	c.warns("a copy in another namespace", names("StatefulSet", "10.158.7.1"), kept, "apply", "--namespace=default")
+	c.await("a workload is told that the rest of the pool is too small", func() bool {
+		got := c.warnings(withSpec(kindDocument("Deployment", namesPool("second")), "replicas: 9"), "apply", "--dry-run=server")
+		return strings.Contains(got, "needs 9, and there are only 8 addresses for eth0, in pool second, besides 1 that other workloads name")
+	})
 }
 
 func TestWhyKnowsForWhomAnAddressIsNamed(t *testing.T) {
