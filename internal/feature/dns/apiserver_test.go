@@ -231,6 +231,7 @@ func TestEachMistakeHasAnEventThatSaysTheWayOut(t *testing.T) {
 	for _, m := range mistakes {
 		s.createService(m.name, m.annotations, m.spec)
 	}
+	s.createService("of-operator", `holdfast.dev/addresses: 10.6.0.1, holdfast.dev/keep-address: "true"`, selectsPods)
 	s.createService("labelled", "", headless)
 	s.patchService("labelled", `{"metadata": {"labels": {"holdfast.dev/endpoints-of": "db"}}}`)
 	s.startController(nil)
@@ -239,9 +240,11 @@ func TestEachMistakeHasAnEventThatSaysTheWayOut(t *testing.T) {
 		s.awaitEndpoints(m.name, m.endpoints)
 	}
 	s.awaitEvent("labelled", "move it to metadata.annotations")
-	events, err := s.Kube().Events(s.namespace).List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=copy"})
-	if err != nil || len(events.Items) > 0 {
-		t.Errorf("a correct Service has the events %v: %v", events, err)
+	for _, correct := range []string{"copy", "of-operator"} {
+		events, err := s.Kube().Events(s.namespace).List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + correct})
+		if err != nil || len(events.Items) > 0 {
+			t.Errorf("the correct Service %s has the events %v: %v", correct, events, err)
+		}
 	}
 	mirrored := sourceSliceOf(t, "copy")
 	mirrored.Labels[discoveryv1.LabelManagedBy] = mirroringManagerName

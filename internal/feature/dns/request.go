@@ -10,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
 
 // A Service asks for slices by sourceAnnotation and one of the other two annotations.
@@ -33,8 +35,13 @@ func isKnownKey(key string) bool {
 	return key == sourceAnnotation || key == interfaceAnnotation || key == poolAnnotation
 }
 
-// resemblesKnownKey reports whether an annotation's key is meant for this package, even if it is misspelt.
+// resemblesKnownKey reports whether an annotation's key is meant for this package, even if it is misspelt. Those of
+// workloads are not, which operators and charts copy to their Services.
 func resemblesKnownKey(key string) bool {
+	switch key {
+	case selection.AddressesAnnotation, selection.NodeAffinityAnnotation, identity.KeepAnnotation, identity.RetentionAnnotation:
+		return false
+	}
 	key = strings.ToLower(key)
 	domain, name, _ := strings.Cut(key, "/")
 	hasWrongDomain := strings.HasPrefix(domain, "holdfast") && isKnownKey("holdfast.dev/"+name)
