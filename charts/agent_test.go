@@ -73,7 +73,7 @@ func agentClaims(t *testing.T, c *chart) {
 	claim(t, "every namespace may have any network", func(t *testing.T) {
 		settings := c.render(t, "multus.pluginNamespaces=null").settings(t)
 		equal(t, "pluginNamespaces", settings.PluginNamespaces, new(""))
-		equal(t, "sharedNamespaces", settings.SharedNamespaces, new(""))
+		equal(t, "sharedNamespaces", settings.SharedNamespaces, new("kube-system"))
 	})
 	claim(t, "networks that act on the nodes can be kept to some namespaces", func(t *testing.T) {
 		equal(t, "pluginNamespaces", c.render(t, "multus.pluginNamespaces={kube-system,net}").settings(t).PluginNamespaces, new("kube-system,net"))

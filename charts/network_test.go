@@ -73,14 +73,20 @@ func multusClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "networks can be kept to their own namespace", func(t *testing.T) {
 		r := c.render(t, shared)
-		equal(t, "sharedNamespaces", r.settings(t).SharedNamespaces, new("net"))
+		equal(t, "sharedNamespaces", r.settings(t).SharedNamespaces, new("kube-system,net"))
 		hasFlag(t, r.container(t, multus, "multus"), "--namespace-isolation", "true")
-		hasFlag(t, r.container(t, multus, "multus"), "--global-namespaces", "net")
+		hasFlag(t, r.container(t, multus, "multus"), "--global-namespaces", "kube-system,net")
+	})
+	claim(t, "networks belong to their namespace unless all are shared", func(t *testing.T) {
+		hasFlag(t, c.render(t).container(t, multus, "multus"), "--global-namespaces", "kube-system")
+		r := c.render(t, namedNetwork, "multus.sharedNamespaces={*}")
+		equal(t, "sharedNamespaces", r.settings(t).SharedNamespaces, new(""))
+		equal(t, "namespaceIsolation", r.multusConf(t).NamespaceIsolation, false)
 	})
 	claim(t, "networks can be kept to their own namespace beside a named default network", func(t *testing.T) {
 		conf := c.render(t, namedNetwork, shared).multusConf(t)
 		equal(t, "namespaceIsolation", conf.NamespaceIsolation, true)
-		equal(t, "globalNamespaces", conf.GlobalNamespaces, "net")
+		equal(t, "globalNamespaces", conf.GlobalNamespaces, "kube-system,net")
 	})
 	claim(t, "the thick plugin has a daemon with a policy of its own", func(t *testing.T) {
 		r := c.render(t, thickMultus)

@@ -56,7 +56,7 @@ func privilegeClaims(t *testing.T, c *chart) {
 		for want, r := range map[string]release{"false": least, "true": c.render(t)} {
 			hasFlag(t, r.container(t, controller, "controller"), "--explain-refusals", want)
 		}
-		equal(t, "the settings of networks", least.settings(t), c.render(t, "multus.pluginNamespaces={kube-system}", "multus.sharedNamespaces={kube-system}").settings(t))
+		equal(t, "the settings of networks", least.settings(t), c.render(t, "multus.pluginNamespaces={kube-system}").settings(t))
 	})
 	claim(t, "every container drops all capabilities and adds those that it needs", func(t *testing.T) {
 		got := map[string]*corev1.Capabilities{}

@@ -25,5 +25,3 @@ multus:
   # Only networks of these namespaces may run any plugin as root, or make a VLAN interface, a bond or a bridge. Such a
   # network elsewhere is refused, and LOSES ITS NetworkAttachmentDefinition: add the namespaces that have one.
   pluginNamespaces: [kube-system]
-  # Only their networks serve the pods of other namespaces.
-  sharedNamespaces: [kube-system]

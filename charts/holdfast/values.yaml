@@ -402,9 +402,9 @@ multus:
   # for virtual machines), or take a device by its address. In other namespaces this is refused,
   # and such networks are removed. Empty: all namespaces may.
   pluginNamespaces: []
-  # Namespaces with networks for the pods of all namespaces. The networks of other
-  # namespaces are then for their own pods only. Empty: every pod may use every
-  # network.
+  # Namespaces with networks for the pods of all namespaces, besides kube-system and
+  # the release's. Other networks are for the pods of their own namespace only.
+  # With "*", every pod may use every network.
   sharedNamespaces: []
   multusCNI:
     # Install Multus on every node, as the runtime's first

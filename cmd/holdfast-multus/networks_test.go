@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -118,5 +119,23 @@ func TestMultusHasTheWholePodOnceItHasReadANetworkWithDevices(t *testing.T) {
 	n.replacePod("pod")
 	if _, err := begin().client().GetNetAttachDef("default", "vf"); err == nil {
 		t.Error("Multus gets the devices of another pod of the same name")
+	}
+}
+
+func TestNetworkOfAClosedNamespaceIsRefusedOnEth0Too(t *testing.T) {
+	n := newNode(t)
+	for _, namespace := range []string{"default", "kube-system", "kube-public"} {
+		n.define(namespace, "vlan", `{"cniVersion": "1.0.0", "name": "vlan", "type": "delegate"}`)
+	}
+	n.list = apitest.Must[*libcni.NetworkConfigList](n)(libcni.NetworkConfFromBytes(fmt.Appendf(nil,
+		`{"cniVersion": "1.0.0", "name": "multus", "plugins": [{"type": "multus", "kubeconfig": %q, "cniDir": %q, "namespaceIsolation": true,
+		"globalNamespaces": "net,kube-system", "delegates": [{"cniVersion": "1.0.0", "name": "own", "type": "delegate"}]}]}`,
+		filepath.Join(n.bin, "kubeconfig"), n.TempDir())))
+	n.must(n.add(n.pod("own", defaultNetworkAnnotation, "default/vlan")))
+	n.must(n.add(n.pod("shared", defaultNetworkAnnotation, "kube-system/vlan")))
+	for name, key := range map[string]string{"eth0": defaultNetworkAnnotation, "net1": nadv1.NetworkAttachmentAnnot} {
+		if err := n.add(n.pod(name, key, "kube-public/vlan")); err == nil || !strings.Contains(err.Error(), "refers to target namespace kube-public") {
+			t.Errorf("a closed network on %s: %v", name, err)
+		}
 	}
 }

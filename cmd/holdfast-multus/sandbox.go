@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/containernetworking/cni/pkg/skel"
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -28,6 +30,8 @@ const (
 // the first directory of networks, and the capability for which a runtime passes the annotations.
 type config struct {
 	Kubeconfig, CNIDir, ClusterNetwork, FirstConfDir string
+	MultusNamespace, GlobalNamespaces                string
+	NamespaceIsolation                               bool
 	StatusBacklog                                    networkstatus.Backlog
 	RuntimeConfig                                    struct {
 		Annotations map[string]string `json:"io.kubernetes.cri.pod-annotations"`
@@ -50,7 +54,8 @@ type sandbox struct {
 
 // newSandbox leaves it to Multus to report bad input.
 func newSandbox(args *skel.CmdArgs) *sandbox {
-	conf := config{CNIDir: multustypes.GetDefaultNetConf().CNIDir}
+	defaults := multustypes.GetDefaultNetConf()
+	conf := config{CNIDir: defaults.CNIDir, MultusNamespace: defaults.MultusNamespace, GlobalNamespaces: metav1.NamespaceDefault}
 	k8s, err := k8sclient.GetK8sArgs(args)
 	if err != nil || json.Unmarshal(args.StdinData, &conf) != nil {
 		return &sandbox{}
@@ -122,8 +127,21 @@ func (s *sandbox) completePod() error {
 	return nil
 }
 
+// checkIsolation refuses a network of a closed namespace, in Multus' words. Multus leaves this check out for eth0.
+func (s *sandbox) checkIsolation(namespace, name string) error {
+	isClusters := namespace == s.MultusNamespace && name == s.ClusterNetwork
+	isShared := slices.Contains(strings.Fields(strings.ReplaceAll(s.GlobalNamespaces, ",", " ")), namespace)
+	if !s.NamespaceIsolation || isClusters || isShared || namespace == s.namespace {
+		return nil
+	}
+	return fmt.Errorf("namespace isolation enabled, annotation violates permission, pod is in namespace %s but refers to target namespace %s", s.namespace, namespace)
+}
+
 // readNetwork returns a network's definition, and prepares what Multus needs next for it.
 func (s *sandbox) readNetwork(namespace, name string) (*nadv1.NetworkAttachmentDefinition, error) {
+	if err := s.checkIsolation(namespace, name); err != nil {
+		return nil, err
+	}
 	network, err := ask(s, func(ctx context.Context, c connection) (*nadv1.NetworkAttachmentDefinition, error) {
 		return c.networks.NetworkAttachmentDefinitions(namespace).Get(ctx, name, metav1.GetOptions{})
 	})

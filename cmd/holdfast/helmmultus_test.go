@@ -100,3 +100,23 @@ func TestChartGoesByWhatTheClusterHas(t *testing.T) {
 	c.run(t, c.helm, "install", "holdfast", "./holdfast", "--no-hooks", "--disable-openapi-validation", "--set="+withoutJobs+",multus.multusCNI.allowAnother=true")
 	c.says(t, "", "The cluster has another Multus, DaemonSet default/multus")
 }
+
+func TestUpgradeStopsIfItWouldCloseANetworkToARunningPod(t *testing.T) {
+	c := newHelmCluster(t)
+	c.run(t, c.helm, "install", "holdfast", "./holdfast", "--no-hooks", "--disable-openapi-validation", "--set="+withoutJobs+",multus.sharedNamespaces={*}")
+	run := func(name string, phase corev1.PodPhase, annotations map[string]string) {
+		pods := c.kube.CoreV1().Pods("default")
+		pod := apitest.Must[*corev1.Pod](t)(pods.Create(t.Context(), &corev1.Pod{
+			Name: name, Annotations: annotations, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "none"}}},
+		}, metav1.CreateOptions{}))
+		pod.Status.Phase = phase
+		apitest.Must[*corev1.Pod](t)(pods.UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
+	}
+	const networks, first = "k8s.v1.cni.cncf.io/networks", "v1.multus-cni.io/default-network"
+	run("a", corev1.PodRunning, map[string]string{networks: "own, default/own@lan0, kube-system/lan, bank/vlan", first: "shop/vlan"})
+	run("b", corev1.PodRunning, map[string]string{networks: `[{"name": "vlan", "namespace": "mill", "ips": ["10.6.0.1/16"]}]`})
+	run("c", corev1.PodPending, map[string]string{networks: "waiting/vlan"})
+	c.says(t, "", "pod default/a uses a network of namespace bank", "Set multus.sharedNamespaces={bank,mill,shop} ")
+	c.says(t, ",multus.sharedNamespaces={shop,bank}", "Set multus.sharedNamespaces={shop,bank,mill} ")
+	c.says(t, ",multus.sharedNamespaces={bank,mill,shop}", "STATUS: pending-upgrade")
+}

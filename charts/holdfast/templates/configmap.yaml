@@ -32,7 +32,7 @@ data:
     enableLinkDetection: {{ .Values.ipam.enableLinkDetection }}
     pluginNamespaces: {{ .Values.multus.pluginNamespaces | default list | join "," | quote }}
     routedNetwork: {{ include "holdfast.routedNetwork" . | quote }}
-    sharedNamespaces: {{ .Values.multus.sharedNamespaces | default list | join "," | quote }}
+    sharedNamespaces: {{ include "holdfast.sharedNamespaces" . | quote }}
     podResourceInject: {{ .Values.spiderpoolController.podResourceInject.enabled }}
   probes.yml: |
     probeAddresses: {{ .Values.ipam.probeAddresses }}

@@ -6,7 +6,7 @@
 {{- $confRoot := regexReplaceAll "/current/.*" $confDir "" -}}
 {{- $kubeconfig := printf "%s/multus.d/multus.kubeconfig" $confDir -}}
 {{- $defaultBinDir := "/opt/cni/bin" -}}
-{{- $shared := .Values.multus.sharedNamespaces | default list | join "," -}}
+{{- $shared := include "holdfast.sharedNamespaces" . -}}
 {{- $installer := printf "%s-installer" $multus.name -}}
 {{- $thick := eq (include "holdfast.multusType" .) "thick" -}}
 {{- $netns := .Values.spiderpoolAgent.netnsHostPath -}}

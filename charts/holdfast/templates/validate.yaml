@@ -18,6 +18,7 @@
 {{- with $old }}{{ $wrong = append $wrong (printf "cni.cniVersion=1.1.0 needs containerd 2, and no pod would start on %s, which has containerd 1. Set cni.cniVersion=1.0.0" (first .)) }}{{ end -}}
 {{- end -}}
 {{- with and .Release.IsInstall (include "holdfast.wrongPlatform" .) }}{{ $wrong = append $wrong . }}{{ end -}}
+{{- with include "holdfast.closedNetworks" . }}{{ $wrong = append $wrong . }}{{ end -}}
 {{- $others := include "holdfast.otherDaemonSets" . | fromJson -}}
 {{- $multus := .Values.multus.multusCNI -}}
 {{- if and $others.spiderpool .Release.IsInstall -}}

@@ -47,7 +47,11 @@ func TestEventHasOnlyCauseAndCureWhoeverWrappedThem(t *testing.T) {
 		ofPlugin("ipvlan", "failed to create ipvlan: operation not supported"):                                                                  "network lan: plugin ipvlan has failed: failed to create ipvlan: operation not supported. The node's kernel",
 		ofPlugin("sriov", "SRIOV-CNI failed to load netconf:\n LoadConf(): ${1} is needed"):                                                     "network lan: plugin sriov has failed: SRIOV-CNI failed to load netconf: LoadConf(): ${1} is needed. Correct",
 		delegates + "namespace isolation enabled, annotation violates permission, pod is in namespace shop but refers to target namespace bank": "the networks of namespace bank are closed to namespace shop. Name",
-		"Multus: [shop/web/u]: error waiting for pod: context deadline exceeded":                                                                "plugin multus has failed: error waiting for pod: context deadline exceeded. The node or",
+		"Multus: [shop/web/u]: error loading k8s delegates k8s args: TryLoadPodDelegates: error in loading K8s cluster default network from pod annotation: " +
+			"tryLoadK8sPodDefaultNetwork: failed getting the delegate: getKubernetesDelegate: cannot find a network-attachment-definition (vlan) in namespace (bank): " +
+			"namespace isolation enabled, annotation violates permission, pod is in namespace shop but refers to target namespace bank": "the networks of namespace bank are closed to namespace shop. Name",
+
+		"Multus: [shop/web/u]: error waiting for pod: context deadline exceeded": "plugin multus has failed: error waiting for pod: context deadline exceeded. The node or",
 	} {
 		for _, message := range wrappings(err) {
 			if got, ok := NewExplainer().Explain(message); !ok || !strings.HasPrefix(got.String(), want) || strings.Contains(got.String(), "StdinData") {

@@ -37,7 +37,7 @@ func remedies() []remedy {
 		says:  says(`^cannot find a network-attachment-definition \((.*?)\) in namespace \((.*?)\): .* not found$`),
 		cause: missing.Cause, cure: missing.Cure,
 	}, {
-		says:  says(`^namespace isolation enabled, .* pod is in namespace (\S+) but refers to target namespace (\S+)$`),
+		says:  says(`(?:^|.*: )namespace isolation enabled, .* pod is in namespace (\S+) but refers to target namespace (\S+)$`),
 		cause: "the networks of namespace ${2} are closed to namespace ${1}",
 		cure:  "Name a network of the pod's namespace, or add the other one to the chart's value multus.sharedNamespaces",
 	}, {

@@ -94,6 +94,7 @@ func reviewValuesOfRun(o Options, c *ClusterSnapshot) (found findings, err error
 			return nil, err
 		}
 		reviewChartDefaults(c, values, &found)
+		reviewSharedNamespaces(c, values, &found)
 	}
 	if o.Values == nil {
 		return found, nil
