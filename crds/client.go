@@ -21,6 +21,8 @@ type (
 	MultusConfigs = gentype.ClientWithList[*v2beta1.SpiderMultusConfig, *v2beta1.SpiderMultusConfigList]
 	Coordinators  = gentype.ClientWithList[*v2beta1.SpiderCoordinator, *v2beta1.SpiderCoordinatorList]
 	IPBlocks      = gentype.ClientWithList[*v1alpha1.IPBlock, *v1alpha1.IPBlockList]
+	AddressSets   = gentype.ClientWithList[*v1alpha1.AddressSet, *v1alpha1.AddressSetList]
+	NodeReports   = gentype.ClientWithList[*v1alpha1.NodeReport, *v1alpha1.NodeReportList]
 )
 
 // Clients provides a typed client for each kind of this project.
@@ -85,4 +87,14 @@ func (c *Clients) Coordinators() *Coordinators {
 // IPBlocks returns the client for IPBlock.
 func (c *Clients) IPBlocks() *IPBlocks {
 	return typed.Kind[v1alpha1.IPBlock, v1alpha1.IPBlockList](c.holdfast, "ipblocks", "")
+}
+
+// AddressSets returns the client for AddressSet.
+func (c *Clients) AddressSets() *AddressSets {
+	return typed.Kind[v1alpha1.AddressSet, v1alpha1.AddressSetList](c.holdfast, "addresssets", "")
+}
+
+// NodeReports returns the client for NodeReport.
+func (c *Clients) NodeReports() *NodeReports {
+	return typed.Kind[v1alpha1.NodeReport, v1alpha1.NodeReportList](c.holdfast, "nodereports", "")
 }

@@ -412,7 +412,7 @@ func TestEveryFieldIsExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Sort(seen)
-	if diff := cmp.Diff([]string{"IPBlock", "SpiderCoordinator", "SpiderEndpoint", "SpiderIPPool", "SpiderMultusConfig", "SpiderReservedIP", "SpiderSubnet"}, seen); diff != "" {
+	if diff := cmp.Diff([]string{"AddressSet", "IPBlock", "NodeReport", "SpiderCoordinator", "SpiderEndpoint", "SpiderIPPool", "SpiderMultusConfig", "SpiderReservedIP", "SpiderSubnet"}, seen); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -35,7 +35,7 @@ func write(values, crds, pages string) error {
 	api.WriteString("# API\n\n`kubectl explain` shows the same in a cluster.\n")
 	for _, name := range []string{
 		"spiderpool.spidernet.io_spiderippools", "spiderpool.spidernet.io_spidersubnets", "spiderpool.spidernet.io_spiderreservedips", "spiderpool.spidernet.io_spidercoordinators",
-		"spiderpool.spidernet.io_spidermultusconfigs", "spiderpool.spidernet.io_spiderendpoints", "holdfast.dev_ipblocks",
+		"spiderpool.spidernet.io_spidermultusconfigs", "spiderpool.spidernet.io_spiderendpoints", "holdfast.dev_ipblocks", "holdfast.dev_addresssets", "holdfast.dev_nodereports",
 	} {
 		crd, err := document(filepath.Join(crds, name+".yaml"))
 		if err != nil {

@@ -32,7 +32,9 @@ rules:
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     resourceNames:
+      - addresssets.holdfast.dev
       - ipblocks.holdfast.dev
+      - nodereports.holdfast.dev
       - spidercoordinators.spiderpool.spidernet.io
       - spiderendpoints.spiderpool.spidernet.io
       - spiderippools.spiderpool.spidernet.io
@@ -43,7 +45,7 @@ rules:
   {{- if .Release.IsInstall }}
   # Spiderpool's definitions stay if one of its objects would lose a field.
   - apiGroups: [holdfast.dev, spiderpool.spidernet.io]
-    resources: [ipblocks, spidercoordinators, spiderendpoints, spiderippools, spidermultusconfigs, spiderreservedips, spidersubnets]
+    resources: [addresssets, ipblocks, nodereports, spidercoordinators, spiderendpoints, spiderippools, spidermultusconfigs, spiderreservedips, spidersubnets]
     verbs: [list]
   {{- end }}
 ---

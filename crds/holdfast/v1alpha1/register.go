@@ -23,6 +23,8 @@ func GroupVersion() schema.GroupVersion {
 func AddToScheme(scheme *runtime.Scheme) error {
 	scheme.AddKnownTypes(GroupVersion(),
 		&IPBlock{}, &IPBlockList{},
+		&AddressSet{}, &AddressSetList{},
+		&NodeReport{}, &NodeReportList{},
 	)
 	metav1.AddToGroupVersion(scheme, GroupVersion())
 	return nil

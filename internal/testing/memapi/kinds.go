@@ -78,6 +78,8 @@ func knownKinds() map[string]Kind {
 		"networkpolicies": {"networking.k8s.io/v1", "NetworkPolicy", &networkingv1.NetworkPolicy{}, false},
 		"servicecidrs":    {"networking.k8s.io/v1", "ServiceCIDR", &networkingv1.ServiceCIDR{}, true},
 
+		"addresssets":         {v1alpha1.GroupVersion().String(), "AddressSet", &v1alpha1.AddressSet{}, false},
+		"nodereports":         {v1alpha1.GroupVersion().String(), "NodeReport", &v1alpha1.NodeReport{}, false},
 		"ipblocks":            {v1alpha1.GroupVersion().String(), "IPBlock", &v1alpha1.IPBlock{}, false},
 		"spidercoordinators":  {spiderpool, "SpiderCoordinator", &v2beta1.SpiderCoordinator{}, true},
 		"spiderendpoints":     {spiderpool, "SpiderEndpoint", &v2beta1.SpiderEndpoint{}, false},

@@ -65,8 +65,11 @@ type Change struct {
 func New(schemas Schemas) *Server {
 	s := &Server{resources: map[string]*resource{}, texts: map[Object]json.RawMessage{}}
 	kinds := knownKinds()
+	s.Define("customresourcedefinitions", kinds["customresourcedefinitions"]) // Each custom kind is stored there.
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		s.Define(name, kinds[name])
+		if s.resources[name] == nil {
+			s.Define(name, kinds[name])
+		}
 		s.resources[name].schema = schemas[name]
 	}
 	return s
