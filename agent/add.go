@@ -68,6 +68,11 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 	a.withdrawer.makeWayFor(ctx, entries)
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
 	a.network.AfterCNIAdd(q)
+	for _, f := range a.features {
+		if err := f.Admit(ctx, q, pod, entries); err != nil {
+			return nil, err
+		}
+	}
 	return a.buildAddResponse(ctx, q, pod, entries)
 }
 

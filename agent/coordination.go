@@ -34,6 +34,14 @@ func (a *Agent) effectiveCoordinator() *v2beta1.SpiderCoordinator {
 	return first
 }
 
+// podCIDRs returns the networks of the cluster's own pods, as far as they are known.
+func (a *Agent) podCIDRs() []string {
+	if sc := a.effectiveCoordinator(); sc != nil {
+		return sc.Status.OverlayPodCIDR
+	}
+	return nil
+}
+
 // handleCoordinatorSettingsRequest returns the coordinator plugin's settings for a pod, and notes that the plugin takes
 // care of the interface's default route. A pod that is in the cache does not wait for the API server.
 func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {

@@ -35,19 +35,19 @@ func (s *scenario) awaitPrinted(text, stdin string, args ...string) {
 
 func TestNetworkPolicyIsWarnedOfTheInterfacesThatItDoesNotCover(t *testing.T) {
 	s := begin(t, "netpolicy")
-	first, second, lan := s.pool("eth0", "10.6.157.1-10.6.157.8"), s.pool("net1", "10.6.157.17-10.6.157.24"), s.lan()
+	s.must(s.kubectl(`
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: plain}
+spec: {config: '{"cniVersion": "1.0.0", "name": "plain", "type": "macvlan", "master": "ens192"}'}
+`, "apply", "-f", "-"))
 	s.must(s.kubectl(fmt.Sprintf(denyIngress, "all", "{}"), "apply", "-f", "-"))
-	s.statefulSet("db", 2, template("db", "", attached([]string{lan},
-		forInterface{Interface: "eth0", IPv4: []string{first}}, forInterface{Interface: "net1", IPv4: []string{second}})))
+	s.statefulSet("db", 2, template("db", s.pool("eth0", "10.6.157.1-10.6.157.8"), annotated(networksAnnotation, "plain")))
 	s.ready("db", 2)
-	net1 := "the policy does not cover net1 (network " + lan + ") of pods db-0, db-1"
-	s.awaitPrinted(net1, "", "events", "--for", "networkpolicy/all")
+	net1 := "the policy does not cover net1 (network " + s.namespace + "/plain) of pods db-0, db-1"
+	s.awaitPrinted(net1+"; this traffic", "", "events", "--for", "networkpolicy/all")
+	s.awaitPrinted("Warning: "+net1, fmt.Sprintf(denyIngress, "db", "{matchLabels: {app: db}}"), "apply", "--dry-run=server", "-f", "-")
 
-	db := fmt.Sprintf(denyIngress, "db", "{matchLabels: {app: db}}")
-	s.awaitPrinted("Warning: "+net1, db, "apply", "--dry-run=server", "-f", "-")
-	s.must(s.kubectl(db, "apply", "-f", "-"))
-	s.awaitPrinted("eth0 (network kube-system/macvlan-ens192) of pods db-0, db-1", "", "events", "--for", "networkpolicy/db")
-
-	s.awaitPrinted("annotated", "", "annotate", "--overwrite", "networkpolicy", "db", "holdfast.dev/uncovered-networks=kube-system/macvlan-ens192,"+lan)
-	s.awaitPrinted("WarningEnded", "", "events", "--for", "networkpolicy/db")
+	s.awaitPrinted("annotated", "", "annotate", "--overwrite", "networkpolicy", "all", "holdfast.dev/uncovered-networks=plain")
+	s.awaitPrinted("WarningEnded", "", "events", "--for", "networkpolicy/all")
 }

@@ -47,6 +47,7 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	r.keepsNames(one, two)
 	r.claims(one, two)
 	r.restarts(one)
+	r.isolates(r.pool("isolated", r.addr(9, 1), 4))
 	controller.end()
 	r.knownPool("unsurveyed", "10.7.0.0/16", one, two)
 	r.stateless(two, "unsurveyed")

@@ -476,6 +476,12 @@ grafanaDashboard:
   # Annotations of the ConfigMap.
   annotations: {}
 
+# NetworkPolicies for the interfaces that pods have on a LAN.
+networkPolicies:
+  # Enforce them. This needs spiderpoolAgent.nodeNetwork.enabled. With false, the rules
+  # are removed from nodes and running pods, and each policy gets a warning instead.
+  enforce: true
+
 # Addresses for the NICs that DRANET gives to pods.
 dranet:
   # Agents answer DRANET on a socket of their nodes.

@@ -11,8 +11,12 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/cni/coordinator"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/firewall"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/rules"
 	"github.com/holdfast-ipam/holdfast/internal/network/nodenet/keeper"
 )
 
@@ -48,7 +52,11 @@ func runNodeNetwork(args []string) int {
 	defer stop()
 	k, err := keeper.New(o)
 	if err == nil {
-		err = k.Run(ctx)
+		policies := &firewall.Firewall{NodeNetns: "/proc/thread-self/ns/net", NetnsDir: o.NetnsDir, Print: o.Print}
+		group, ctx := errgroup.WithContext(ctx)
+		group.Go(func() error { return k.Run(ctx) })
+		group.Go(func() error { return policies.Run(ctx, rules.Socket(o.Socket)) })
+		err = group.Wait()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast-cni:", err)

@@ -3,7 +3,10 @@ package agentapi
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -35,6 +38,8 @@ type Feature interface {
 	Join(context.Context, Addition) (Joined, error)
 	// Handle says how the plugins have to handle an interface of a known pod that has got these entries.
 	Handle(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry) (Handling, error)
+	// Admit is the last step of each ADD, also of one that the journal answers. The pod may be nil then. An error fails the ADD.
+	Admit(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry) error
 }
 
 // Joined is what a feature brings to an ADD.
@@ -70,6 +75,10 @@ func (NoFeature) Handle(context.Context, *cni.AddRequest, *selection.Pod, []less
 	return Handling{}, nil
 }
 
+func (NoFeature) Admit(context.Context, *cni.AddRequest, *selection.Pod, []lessee.Entry) error {
+	return nil
+}
+
 // Parts is what a feature may use of the agent.
 type Parts struct {
 	*daemon.Daemon
@@ -78,8 +87,15 @@ type Parts struct {
 	Node   lease.Node
 	Lessee *lessee.Lessee
 
-	Pods    *Pods
-	OwnNode *OwnNode
+	// Socket is the path of the agent's socket. NodeNetwork is that of the container node-network, or empty without it.
+	Socket, NodeNetwork string
+	// NodeAddresses returns the node's addresses on its LANs, and PodCIDRs the networks of the cluster's own pods.
+	NodeAddresses func() []netip.Prefix
+	PodCIDRs      func() []string
+
+	Pods       *Pods
+	OwnNode    *OwnNode
+	Namespaces watch.Informer[*metav1.PartialObjectMetadata]
 	// Pools is not running yet while the features are made, so they can add indexes.
 	Pools watch.Informer[*v2beta1.SpiderIPPool]
 

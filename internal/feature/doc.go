@@ -5,7 +5,7 @@
 //	backups    gives a pod the addresses that it had before an export or a backup
 //	dns        writes EndpointSlices with the addresses of any interface, for Services that ask
 //	machines   serves KubeVirt's virtual machines and their IPAMClaims
-//	netpolicy  warns about NetworkPolicies that select pods with an underlay interface
+//	netpolicy  enforces NetworkPolicies on the interfaces that pods have on a LAN
 //	pernode    divides a pool among the nodes, and numbers them
 //	placement  computes a pod's node affinity, and replaces pods whose affinity is out of date
 //	rails      answers DRANET

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/feature"
 	backups "github.com/holdfast-ipam/holdfast/internal/feature/backups/onnode"
 	machines "github.com/holdfast-ipam/holdfast/internal/feature/machines/onnode"
+	netpolicy "github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/onnode"
 	pernode "github.com/holdfast-ipam/holdfast/internal/feature/pernode/onnode"
 	rails "github.com/holdfast-ipam/holdfast/internal/feature/rails/onnode"
 	renumber "github.com/holdfast-ipam/holdfast/internal/feature/renumber/onnode"
@@ -20,6 +21,7 @@ func All(dranetSocket string) agentapi.Features {
 			backups.New(parts),
 			renumber.New(parts),
 			pernode.New(parts),
+			netpolicy.New(parts),
 		}
 	}}
 }

@@ -36,6 +36,8 @@ data:
     podResourceInject: {{ .Values.spiderpoolController.podResourceInject.enabled }}
   probes.yml: |
     probeAddresses: {{ .Values.ipam.probeAddresses }}
+  policies.yml: |
+    enforceNetworkPolicies: {{ and .Values.networkPolicies.enforce .Values.spiderpoolAgent.nodeNetwork.enabled }}
   subnets.yml: |
     {{- include "holdfast.subnets" . | nindent 4 }}
   # Only `kubectl holdfast why` reads this file.

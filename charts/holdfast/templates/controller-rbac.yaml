@@ -196,7 +196,16 @@ rules:
     resources: [spidermultusconfigs/finalizers]
     verbs: [update]
   {{- end }}
-  # A NetworkPolicy gets a warning if it selects a pod with an underlay interface.
+  # The selectors of NetworkPolicies become sets of addresses. A policy gets a warning where its rules cannot hold.
+  - apiGroups: [holdfast.dev]
+    resources: [addresssets]
+    verbs: [list, watch, create, update, delete]
+  - apiGroups: [holdfast.dev]
+    resources: [nodereports]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [list, watch]

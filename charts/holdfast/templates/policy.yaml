@@ -280,6 +280,27 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
       message: an agent leaves spec.requested as it is, and writes spec.backup only as a copy of a status that outlives its pod.
     {{- include "holdfast.policyMetadataRule" . | nindent 4 }}
 ---
+{{- /* The controller believes a NodeReport about its node's own addresses, and about those that the node leases. */}}
+{{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-nodereports" "account" "holdfast") }}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [holdfast.dev]
+        apiVersions: [v1alpha1]
+        resources: [nodereports]
+        operations: [CREATE, UPDATE, DELETE]
+  variables:
+    {{- include "holdfast.policyNode" . | nindent 4 }}
+    {{- include "holdfast.policyMetadata" . | nindent 4 }}
+  validations:
+    {{- include "holdfast.policyNodeRule" . | nindent 4 }}
+    - expression: variables.metadata[1].name == variables.node && (object == null || object.spec.nodeUID == variables.uid)
+      reason: Forbidden
+      message: an agent writes only the report of its own node.
+    - expression: object == null || object.metadata.?ownerReferences.orValue([]).map(o, o.uid) == [variables.uid]
+      reason: Forbidden
+      message: a report has its Node as its only owner, and so ends with it.
+    {{- include "holdfast.policyMetadataRule" . | nindent 4 }}
+---
 {{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-ipamclaims" "account" "holdfast") }}
   matchConstraints:
     resourceRules:

@@ -63,6 +63,16 @@ rules:
   - apiGroups: [holdfast.dev]
     resources: [ipblocks]
     verbs: [get, list, watch, create, patch]
+  # The rules of NetworkPolicies, the addresses of their peers, and what the node reports for them.
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [list, watch]
+  - apiGroups: [holdfast.dev]
+    resources: [addresssets]
+    verbs: [list, watch]
+  - apiGroups: [holdfast.dev]
+    resources: [nodereports]
+    verbs: [list, watch, create, update, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -84,6 +84,7 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		"agent/inspect/history.go", "agent/inspect/inspect.go", "agent/internal/history/file.go", "agent/internal/history/file.go",
 		"agent/journal/record.go", "internal/network/nodenet/socket.go", "internal/network/nodenet/socket.go", "crds/spiderpool/v2beta1/allocations.go",
 		"internal/kube/cluster/detail.go", "internal/kube/restore/connection.go", "internal/kube/restore/record.go",
+		"internal/feature/netpolicy/onnode/attachments.go",
 		// The plugin runs once for each pod, and all other callers have decoded the text within the limits.
 		"internal/ipam/ipamkeys/keys.go",
 		// Only administrators write these.

@@ -17,11 +17,11 @@
 //
 //	pods             the node's agent: the status, the labels up to their limit, and the annotations that Holdfast reads.
 //	                 The controller: the addresses that its last survey has found, the owners and networks of Pending
-//	                 pods and, in a namespace with a NetworkPolicy, labels and networks
+//	                 pods and, for NetworkPolicies, labels, networks, addresses and named ports
 //	workloads        a few numbers, the retention policy and the names of subnets
 //	networks         small ones whole, and the name and owner of large ones
 //	IPAMClaims       two addresses, the network, the owner and the first finalizers
-//	NetworkPolicies  the pod selector and Holdfast's annotation
+//	NetworkPolicies  their selectors and rules, up to a limit
 //	Services         those that are annotated, and the ports of their sources
 //
 // A pod that lists hundreds of networks or addresses takes several times its size. Further pods cannot be ignored,

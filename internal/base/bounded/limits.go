@@ -82,6 +82,24 @@ const (
 	ServiceAnnotationBytes = 8192
 )
 
+// These constants limit NetworkPolicies, whose rules every node may have to hold. Nothing beyond a limit is allowed.
+const (
+	// PolicyBytes limits the spec of a policy.
+	PolicyBytes = 65536
+	// PolicyTerms limits the pairs of a peer and a port in the policies of a namespace.
+	PolicyTerms = 4096
+	// OwnSelectors and WideSelectors limit the different selectors and named ports in the policies of a namespace: those
+	// for its own pods, and all others.
+	OwnSelectors  = 256
+	WideSelectors = 64
+	// PoliciesOfPod limits the policies that allow something to one interface in one direction.
+	PoliciesOfPod = 64
+	// NamedPorts limits the named ports of a pod.
+	NamedPorts = 64
+	// SetBytes limits the addresses of one selector, as text.
+	SetBytes = 1000000
+)
+
 // Error says that a text or an object is beyond a limit.
 type Error struct {
 	limit int

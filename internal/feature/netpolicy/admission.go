@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
@@ -28,25 +29,22 @@ func (w AdmissionWarner) Warn(ctx context.Context, request *admissionv1.Admissio
 		return nil, fmt.Errorf("read the NetworkPolicy: %w", err)
 	}
 	stored.Namespace = request.Namespace
-	policy := decodePolicy(&stored)
-	if policy.selector == nil {
-		return gaps{}.describe(policy), nil
-	}
+	decoded := policy.Decode(&stored)
 	var pods []exposedPod
-	selected := metav1.ListOptions{LabelSelector: policy.selector.String(), FieldSelector: livePodSelector, Limit: kube.ListPageSize}
+	selected := metav1.ListOptions{LabelSelector: decoded.Selector.String(), FieldSelector: policy.LivePods, Limit: kube.ListPageSize}
 	read := 0
-	_, err := bounded.List(ctx, w.Kube.Pods(policy.Namespace).List, selected, func(p *corev1.Pod) bool {
+	_, err := bounded.List(ctx, w.Kube.Pods(decoded.Namespace).List, selected, func(p *corev1.Pod) bool {
 		pods, read = append(pods, exposedPod{pod: decodePod(p, w.Settings.ClusterNetwork)}), read+p.Size()
 		return len(pods) < kube.ListPageSize && read < bounded.PageBytes
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods that the NetworkPolicy selects: %w", err)
 	}
-	networks := classifier{Settings: w.Settings, kube: w.Kube, fetched: map[string]networkKind{}}
+	networks := classifier{Settings: w.Settings, kube: w.Kube, fetched: map[string]network{}}
 	for i := range pods {
 		if pods[i].underlay, err = networks.listUnderlayInterfaces(ctx, pods[i].pod); err != nil {
 			return nil, err
 		}
 	}
-	return findGaps(policy, pods).describe(policy), nil
+	return w.Settings.warn(decoded, findGaps(decoded, pods)).lines, nil
 }

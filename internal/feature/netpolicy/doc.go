@@ -1,18 +1,18 @@
-// Package netpolicy warns about NetworkPolicies that select pods with an underlay interface. The traffic of
-// such an interface bypasses the node, where network plugins enforce policies. The package enforces nothing.
+// Package netpolicy makes NetworkPolicies hold for the interfaces that pods have on a LAN, whose traffic bypasses the
+// cluster's own plugin. Its packages are:
 //
-// [Settings.Duty] keeps one Warning event on each such policy, and [AdmissionWarner] gives the webhook the same text.
+//	policy    says what a NetworkPolicy means
+//	onnode    finds the policies of a node's pods in the agent, and writes the node's NodeReport
+//	resolver  turns reports and selectors into AddressSets in the controller
+//	rules     is what the agent sends to the container node-network
+//	firewall  writes the nftables rules in that container, and says where a connection is judged
 //
-// A MultiNetworkPolicy does not end a warning, because its existence does not prove that it is enforced:
-// multi-networkpolicy-nftables ignores a policy for a network whose first plugin it was not configured for.
-// Only the annotation [acknowledgedAnnotation] ends it.
+// This package itself warns where those rules cannot hold: for virtual machines, networks with devices, DRANET's NICs,
+// networks of another IPAM, and for every LAN if enforcement is off. [Settings.Duty] keeps one Warning event on each
+// such policy, and [AdmissionWarner] gives the webhook the same text. Only [policy.ExemptAnnotation] ends a warning,
+// because a MultiNetworkPolicy may be ignored.
 //
-// The pods' networks are read from their annotations, which a tenant can write. A tenant can thereby change
-// only the warnings of its own namespace.
-//
-// The package caches the selector of each policy. It watches the pods of a namespace that has a policy and a
-// SpiderEndpoint outside the routed network. With ipam.endpoints=statefulset, or an underlay network without Holdfast's
-// IPAM, it watches each namespace that has a policy. It keeps only pods that name a network or a pool or have
-// ResourceClaims, unless the default network is an underlay. If the chart's values leave the controller no right to
-// read networks, it treats each like a file on the nodes.
+// The warnings take the pods' networks from their annotations, which a tenant can write. A tenant can thereby change
+// only the warnings of its own namespace. The pods of a namespace are watched only if it has a policy, and if its
+// SpiderEndpoints or the cluster's networks show that a warning may be due.
 package netpolicy

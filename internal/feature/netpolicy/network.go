@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -30,7 +32,7 @@ const (
 	kindUnderlay
 )
 
-// bypassesPolicies reports whether NetworkPolicies miss an interface in a network of this kind. In case of
+// bypassesPolicies reports whether the cluster's own plugin misses an interface in a network of this kind. In case of
 // doubt, eth0 counts as the cluster's own network, and any other interface as an underlay.
 func (k networkKind) bypassesPolicies(ifname string) bool {
 	if ifname == cluster.FirstInterface {
@@ -44,6 +46,17 @@ type network struct {
 	kind networkKind
 	// usesHoldfastIPAM is set if the network's pods get their addresses, and so their endpoints, from Holdfast.
 	usesHoldfastIPAM bool
+	// hasDevice is set if a pod gets a device with which RDMA or DPDK can bypass its kernel.
+	hasDevice bool
+}
+
+// canBeFiltered reports whether Holdfast's rules hold for an ordinary pod in the network.
+func (n network) canBeFiltered() bool { return n.usesHoldfastIPAM && !n.hasDevice }
+
+func decodeNetwork(stored *nadv1.NetworkAttachmentDefinition) network {
+	n := parseNetwork(stored.Spec.Config)
+	n.hasDevice = n.hasDevice || stored.Annotations["k8s.v1.cni.cncf.io/resourceName"] != ""
+	return n
 }
 
 // parseNetwork classifies a CNI configuration or configuration list by its main plugin, which need not be the
@@ -53,36 +66,35 @@ func parseNetwork(config string) network {
 	if parsed.IPAM == "" {
 		return network{kind: kindUnknown}
 	}
-	underlayPlugins := []string{"macvlan", "ipvlan", "vlan", "sriov", "ib-sriov", "ipoib", "ovs", "bridge", "cnv-bridge", "host-device", "macvtap", "bond"}
 	usesHoldfastIPAM := parsed.IPAM == forecast.OwnIPAM
 	for _, plugin := range parsed.Plugins {
 		switch {
-		case !slices.Contains(underlayPlugins, plugin.Type):
+		case !policy.IsLANPlugin(plugin.Type):
 		case plugin.IsGateway:
-			return network{kindGatewayBridge, usesHoldfastIPAM}
+			return network{kind: kindGatewayBridge, usesHoldfastIPAM: usesHoldfastIPAM}
 		default:
-			return network{kindUnderlay, usesHoldfastIPAM}
+			return network{kindUnderlay, usesHoldfastIPAM, slices.Contains([]string{"sriov", "ib-sriov", "host-device", "macvtap"}, plugin.Type)}
 		}
 	}
 	return network{kind: kindRouted}
 }
 
-// fetchKind reads a NetworkAttachmentDefinition by namespace/name. Its kind is unknown if there is none, if a
+// fetchNetwork reads a NetworkAttachmentDefinition by namespace/name. Its kind is unknown if there is none, if a
 // pod's annotation has given an impossible name, or if the chart was installed without the rights for Multus'
 // objects.
-func fetchKind(ctx context.Context, client *kube.Clients, key string) (networkKind, error) {
+func fetchNetwork(ctx context.Context, client *kube.Clients, key string) (network, error) {
 	namespace, name, _ := strings.Cut(key, "/")
 	if len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return kindUnknown, nil
+		return network{}, nil
 	}
 	stored, err := client.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return kindUnknown, nil
+		return network{}, nil
 	}
 	if err != nil {
-		return kindUnknown, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", key, err)
+		return network{}, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", key, err)
 	}
-	return parseNetwork(stored.Spec.Config).kind, nil
+	return decodeNetwork(stored), nil
 }
 
 // Settings are the settings of the cluster that decide which pods have an underlay interface.
@@ -94,6 +106,8 @@ type Settings struct {
 	UnderlayNetwork string
 	// SomePodsLackEndpoints is set if only the pods that keep their addresses have a SpiderEndpoint.
 	SomePodsLackEndpoints bool
+	// Enforced is set if the nodes enforce policies on a LAN.
+	Enforced bool
 }
 
 // defaultNetwork returns the network for eth0 of pods that name none, or an empty string if it is unknown.
@@ -104,28 +118,28 @@ func (s Settings) defaultNetwork() string { return cmp.Or(s.ClusterNetwork, s.Un
 type classifier struct {
 	Settings
 	kube *kube.Clients
-	// cached returns the kind of a cached network. It is nil while there is no filled cache.
-	cached func(key string) networkKind
-	// fetched holds the kinds that were read instead. Networks beyond [bounded.NetworkReads] are unknown.
-	fetched map[string]networkKind
+	// cached returns a cached network. It is nil while there is no filled cache.
+	cached func(key string) network
+	// fetched holds the networks that were read instead. Networks beyond [bounded.NetworkReads] are unknown.
+	fetched map[string]network
 }
 
-func (c *classifier) classify(ctx context.Context, name string) (networkKind, error) {
+func (c *classifier) classify(ctx context.Context, name string) (network, error) {
 	if name == "" {
-		return kindUnknown, nil
+		return network{}, nil
 	}
 	if name == c.UnderlayNetwork {
-		return kindUnderlay, nil
+		return network{kind: kindUnderlay, usesHoldfastIPAM: true}, nil
 	}
 	if c.cached != nil {
 		return c.cached(name), nil
 	}
-	if kind, ok := c.fetched[name]; ok || len(c.fetched) == bounded.NetworkReads {
-		return kind, nil
+	if n, ok := c.fetched[name]; ok || len(c.fetched) == bounded.NetworkReads {
+		return n, nil
 	}
-	kind, err := fetchKind(ctx, c.kube, name)
-	c.fetched[name] = kind
-	return kind, err
+	n, err := fetchNetwork(ctx, c.kube, name)
+	c.fetched[name] = n
+	return n, err
 }
 
 // listUnderlayInterfaces returns the interfaces of a pod that NetworkPolicies miss.
@@ -133,11 +147,11 @@ func (c *classifier) listUnderlayInterfaces(ctx context.Context, p *pod) ([]atta
 	var underlay []attachment
 	for _, a := range p.attachments {
 		a.network = cmp.Or(a.network, c.defaultNetwork())
-		kind, err := c.classify(ctx, a.network)
+		n, err := c.classify(ctx, a.network)
 		if err != nil {
 			return nil, err
 		}
-		if kind.bypassesPolicies(a.ifname) {
+		if isFiltered := c.Enforced && n.canBeFiltered() && p.machine == ""; !isFiltered && n.kind.bypassesPolicies(a.ifname) {
 			underlay = append(underlay, a)
 		}
 	}

@@ -13,14 +13,12 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/base/panics"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/selection"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 )
-
-// livePodSelector is the field selector for the pods that have, or will get, interfaces of their own.
-const livePodSelector = "spec.hostNetwork=false,status.phase!=Succeeded,status.phase!=Failed"
 
 // attachment is an interface of a pod with the name of its network. An empty name stands for the default
 // network.
@@ -76,7 +74,7 @@ func (s podSource) isHidden(ctx context.Context, p *corev1.Pod) (hidden bool) {
 
 // List implements the informer's list request.
 func (s podSource) List(ctx context.Context, options metav1.ListOptions) (*corev1.PodList, error) {
-	options.FieldSelector = livePodSelector
+	options.FieldSelector = policy.LivePods
 	list, err := s.client.List(ctx, options)
 	if err != nil {
 		return nil, err
@@ -88,7 +86,7 @@ func (s podSource) List(ctx context.Context, options metav1.ListOptions) (*corev
 // Watch implements the informer's watch request. A hidden pod is passed on as deleted, because the cache may
 // hold an earlier version of it.
 func (s podSource) Watch(ctx context.Context, options metav1.ListOptions) (apiwatch.Interface, error) {
-	options.FieldSelector = livePodSelector
+	options.FieldSelector = policy.LivePods
 	events, err := s.client.Watch(ctx, options)
 	if err != nil {
 		return nil, err

@@ -9,15 +9,13 @@ import (
 	"sync"
 	"time"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -26,7 +24,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// indexByNamespace indexes policies and endpoints by their namespace. The cache of endpoints is shared, so the
+// indexByNamespace indexes endpoints by their namespace. The cache of endpoints is shared, so the
 // name must differ from the indexes of other reconcilers.
 const indexByNamespace = "netpolicy-namespace"
 
@@ -41,12 +39,11 @@ type timing struct {
 
 // reconciler keeps the events of the NetworkPolicies current, namespace by namespace.
 type reconciler struct {
-	kube     *kube.Clients
-	settings Settings
-	timing   timing
-	caches   *reconcile.Caches
-	// policies holds only the pod selector and the acknowledgement of each policy.
-	policies  watch.Informer[*networkPolicy]
+	kube      *kube.Clients
+	settings  Settings
+	timing    timing
+	caches    *reconcile.Caches
+	policies  watch.Informer[*policy.Policy]
 	networkOf func(*reconcile.Network) network
 	queue     reconcile.Queue[string]
 	informers sync.WaitGroup
@@ -62,7 +59,7 @@ type watchedNamespace struct {
 	warnings map[types.UID]writtenWarning
 }
 
-// Duty keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface.
+// Duty keeps a Warning event on each NetworkPolicy that selects a pod with an uncovered interface, or is too large.
 func (s Settings) Duty(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	return s.dutyWithTiming(ctx, t, timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute})
 }
@@ -71,12 +68,8 @@ func (s Settings) dutyWithTiming(ctx context.Context, t reconcile.Term, delays t
 	client := t.Cluster.Kube()
 	r := &reconciler{
 		kube: client, settings: s, timing: delays, caches: t.Caches,
-		policies: watch.NewDecodingInformer(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, decodePolicy, watch.Options[*networkPolicy]{
-			Indexers: cache.TypedIndexers[*networkPolicy]{
-				indexByNamespace: func(p *networkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
-			},
-		}),
-		networkOf: reconcile.Digest(t.Networks, func(n *nadv1.NetworkAttachmentDefinition) network { return parseNetwork(n.Spec.Config) }),
+		policies:  policy.NewCache(client),
+		networkOf: reconcile.Digest(t.Networks, decodeNetwork),
 		queue:     reconcile.NewQueue[string](ctx, "networkpolicies"),
 		watched:   map[string]*watchedNamespace{},
 	}
@@ -98,12 +91,12 @@ func (r *reconciler) enqueue(namespace string) { r.queue.AddAfter(namespace, r.t
 
 func (r *reconciler) addEventHandlers() error {
 	endpointChanged := func(e *holder.Endpoint) {
-		if len(r.policies.By(indexByNamespace, e.Namespace)) > 0 {
+		if len(r.policies.By(cache.NamespaceIndex, e.Namespace)) > 0 {
 			r.enqueue(e.Namespace)
 		}
 	}
 	definitionChanged := func(*reconcile.Network) {
-		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(indexByNamespace) {
+		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(cache.NamespaceIndex) {
 			r.enqueue(namespace)
 		}
 	}
@@ -119,34 +112,34 @@ func (r *reconciler) addEventHandlers() error {
 			}
 		}, definitionChanged),
 		r.policies.On(
-			func(_, is *networkPolicy) { r.enqueue(is.Namespace) },
-			func(was *networkPolicy) { r.enqueue(was.Namespace) }),
+			func(_, is *policy.Policy) { r.enqueue(is.Namespace) },
+			func(was *policy.Policy) { r.enqueue(was.Namespace) }),
 	)
 }
 
 // reconcile updates the events of a namespace's policies, and starts or stops the watch of its pods. A watch
 // ends with the context leadership at the latest.
 func (r *reconciler) reconcile(ctx, leadership context.Context, namespace string) error {
-	policies := r.policies.By(indexByNamespace, namespace)
+	policies := policy.NewNamespace(r.policies.By(cache.NamespaceIndex, namespace))
 	if len(policies) == 0 {
 		r.stopWatch(namespace)
 		return nil
 	}
-	networks := &classifier{Settings: r.settings, kube: r.kube, fetched: map[string]networkKind{}}
+	networks := &classifier{Settings: r.settings, kube: r.kube, fetched: map[string]network{}}
 	if r.caches.Networks.HasSynced() {
-		networks.cached = func(key string) networkKind {
+		networks.cached = func(key string) network {
 			if n, ok := r.caches.Networks.Get(key); ok {
-				return r.networkOf(n).kind
+				return r.networkOf(n)
 			}
-			return kindUnknown
+			return network{}
 		}
 	}
-	defaultKind, err := networks.classify(ctx, r.settings.defaultNetwork())
+	defaultNetwork, err := networks.classify(ctx, r.settings.defaultNetwork())
 	if err != nil {
 		return err
 	}
-	isDefaultUnderlay := defaultKind == kindUnderlay
-	needsWatch := r.mayHaveUnderlayPods(namespace, isDefaultUnderlay)
+	isDefaultUnderlay := defaultNetwork.kind == kindUnderlay
+	needsWatch := slices.ContainsFunc(policies, r.settings.isTooLarge) || r.mayHaveUnderlayPods(namespace, isDefaultUnderlay)
 	w := r.watched[namespace]
 	if w == nil && !needsWatch {
 		return nil
@@ -223,38 +216,38 @@ func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, n
 
 // updateEvents updates the event of each policy, and queues the namespace for the next write that is due. Each
 // policy is compared with each pod, so the policies that are left after [bounded.WorkTime] come first in a later turn.
-func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*networkPolicy, pods []exposedPod) error {
+func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*policy.Policy, pods []exposedPod) error {
 	warnings := map[types.UID]writtenWarning{}
 	var errs []error
 	var work time.Duration
-	slices.SortFunc(policies, func(x, y *networkPolicy) int {
+	slices.SortFunc(policies, func(x, y *policy.Policy) int {
 		return cmp.Or(w.warnings[x.UID].checkedAt.Compare(w.warnings[y.UID].checkedAt), strings.Compare(x.Name, y.Name))
 	})
-	for _, policy := range policies {
-		last := w.warnings[policy.UID]
+	for _, p := range policies {
+		last := w.warnings[p.UID]
 		if work > bounded.WorkTime {
-			warnings[policy.UID] = last
-			r.queue.AddAfter(policy.Namespace, r.timing.podListUpdate)
+			warnings[p.UID] = last
+			r.queue.AddAfter(p.Namespace, r.timing.podListUpdate)
 			continue
 		}
 		began := time.Now()
-		next := newWarning(policy, findGaps(policy, pods))
+		next := r.settings.newWarning(p, findGaps(p, pods))
 		work += time.Since(began)
-		written, due, err := r.updateEvent(ctx, policy, next, last)
+		written, due, err := r.updateEvent(ctx, p, next, last)
 		if err != nil {
 			written, errs = last, append(errs, err)
 		} else if due > 0 {
-			r.queue.AddAfter(policy.Namespace, due)
+			r.queue.AddAfter(p.Namespace, due)
 		}
 		written.checkedAt = began
-		warnings[policy.UID] = written
+		warnings[p.UID] = written
 	}
 	w.warnings = warnings
 	return errors.Join(errs...)
 }
 
 // indexByUnderlayIPAM indexes the NetworkAttachmentDefinitions of underlay networks under one of two keys:
-// holdfastIPAM if their pods get addresses from Holdfast, and otherwise otherIPAM.
+// holdfastIPAM if the endpoints show which of their pods need a warning, and otherwise otherIPAM.
 const (
 	indexByUnderlayIPAM = "ipam"
 	holdfastIPAM        = "holdfast"
@@ -265,7 +258,7 @@ func (r *reconciler) underlayIPAMKeys(cached *reconcile.Network) ([]string, erro
 	switch n := r.networkOf(cached); {
 	case n.kind == kindRouted, n.kind == kindUnknown:
 		return nil, nil
-	case n.usesHoldfastIPAM:
+	case n.canBeFiltered(), n.usesHoldfastIPAM && !r.settings.Enforced:
 		return []string{holdfastIPAM}, nil
 	}
 	return []string{otherIPAM}, nil
@@ -286,6 +279,9 @@ func (r *reconciler) mayHaveUnderlayPods(namespace string, isDefaultUnderlay boo
 		return a.Interface != cluster.FirstInterface || hasUnderlayNetwork && !r.isRouted(a)
 	}
 	return slices.ContainsFunc(r.caches.Endpoints.By(indexByNamespace, namespace), func(e *holder.Endpoint) bool {
+		if r.settings.Enforced && !strings.HasPrefix(e.Record.OwnerKind, "VirtualMachine") {
+			return slices.ContainsFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return dra.IsInterface(a.Interface) })
+		}
 		return slices.ContainsFunc(e.Record.Addresses, mayBeUnderlay)
 	})
 }

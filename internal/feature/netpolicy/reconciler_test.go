@@ -37,6 +37,7 @@ func TestPolicies(t *testing.T) {
 		{"WarningFollowsLabels", labelsChange},
 		{"CoveredAndEndedPodsAreNotNamed", coveredPods},
 		{"MachinesAndNICsOfDRANETAreNamed", machinesAndNICs},
+		{"EnforcementLeavesTheWarningsWhereRulesCannotHold", enforced},
 		{"PodWithoutAnEndpointIsFound", withoutEndpoint},
 		{"PodOfANetworkWithoutHoldfastsIPAMIsFound", withoutIPAM},
 		{"DefaultNetworkOnTheUnderlayIsNamed", defaultUnderlay},
@@ -62,9 +63,9 @@ func eitherOrder(n *tenant) {
 	}
 	n.pod("name: web, labels: {app: web}, "+onEth0, "eth0")
 	n.awaitEvent("early", "Warning InterfaceNotCovered the policy does not cover eth0 (network kube-system/lan) of pod web; "+
-		"the policy does not cover net1 (network kube-system/lan) of pods db-0, db-1, db-2 and 2 more; underlay")
+		"the policy does not cover net1 (network kube-system/lan) of pods db-0, db-1, db-2 and 2 more; this traffic")
 	n.policy("late", "matchExpressions: [{key: app, operator: NotIn, values: [db]}]")
-	n.awaitEvent("late", "InterfaceNotCovered the policy does not cover eth0 (network kube-system/lan) of pod web; underlay")
+	n.awaitEvent("late", "InterfaceNotCovered the policy does not cover eth0 (network kube-system/lan) of pod web; this traffic")
 }
 
 func labelsChange(n *tenant) {
@@ -92,7 +93,7 @@ func coveredPods(n *tenant) {
 	n.pod("name: a-job, "+onNet1, "net1")
 	n.patchPod("a-job", `{"status":{"phase":"Succeeded"}}`, "status")
 	n.pod("name: db, "+onNet1, "net1")
-	n.awaitEvent("all", "InterfaceNotCovered the policy does not cover net1 (network kube-system/lan) of pod db; underlay")
+	n.awaitEvent("all", "InterfaceNotCovered the policy does not cover net1 (network kube-system/lan) of pod db; this traffic")
 }
 
 func machinesAndNICs(n *tenant) {
@@ -104,6 +105,21 @@ func machinesAndNICs(n *tenant) {
 	n.awaitEvent("all", "pod16477688c0e (network kube-system/lan) of pod virt-launcher-db-x (machine db)")
 	n.endpoint(n.podWithoutEndpoint("name: gpu", "resourceClaims: [{name: nic, resourceClaimName: nic}]"), "dra:nic", netip.MustParseAddr("10.6.1.1"))
 	n.awaitEvent("all", "dra:nic (network dra.net) of pod gpu")
+}
+
+func enforced(n *tenant) {
+	n.start(Settings{Enforced: true}, time.Hour)
+	n.policy("all", "{}")
+	n.pod("name: db, "+onNet1, "net1")
+	n.policy("large", "matchExpressions: [{key: app, operator: In, values: ["+strings.Repeat("abcdefgh,", 8000)+"]}]")
+	n.awaitEvent("large", "Warning PolicyTooLarge the policy isolates pods on a LAN and allows them nothing, because it has more than 65536 bytes")
+	n.network("vf", `{"type":"sriov","ipam":{"type":"spiderpool"}}`)
+	n.network("other", `{"type":"macvlan","ipam":{"type":"whereabouts"}}`)
+	n.pod("name: fast, annotations: {k8s.v1.cni.cncf.io/networks: 'kube-system/lan,kube-system/other,kube-system/vf'}", "net1")
+	n.pod(`name: virt-launcher-db-x, labels: {kubevirt.io: virt-launcher},
+		ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: db, uid: u, controller: true}], `+onNet1, "net1")
+	n.awaitEvent("all", "InterfaceNotCovered the policy does not cover net1 (network kube-system/lan) of pod virt-launcher-db-x (machine db); "+
+		"the policy does not cover net2 (network kube-system/other) of pod fast; the policy does not cover net3 (network kube-system/vf) of pod fast; this")
 }
 
 func withoutEndpoint(n *tenant) {
@@ -143,7 +159,7 @@ func acknowledgement(n *tenant) {
 	n.must(n.api.Kube().NetworkPolicies(n.namespace).Patch(n.Context(), "all", types.MergePatchType, patch, metav1.PatchOptions{}))
 	n.awaitEvent("all", "Normal WarningEnded")
 	n.pod("name: web, annotations: {k8s.v1.cni.cncf.io/networks: 'own,kube-system/storage'}", "net1")
-	n.awaitEvent("all", "InterfaceNotCovered the policy does not cover net2 (network kube-system/storage) of pod web; underlay")
+	n.awaitEvent("all", "InterfaceNotCovered the policy does not cover net2 (network kube-system/storage) of pod web; this traffic")
 	n.awaitEvent("all", "uncovered-networks=kube-system/lan,own,kube-system/storage")
 }
 

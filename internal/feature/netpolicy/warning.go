@@ -7,54 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/sets"
-
-	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/holder"
 )
-
-// acknowledgedAnnotation on a NetworkPolicy lists, separated by commas, the networks that get no warning.
-const acknowledgedAnnotation = "holdfast.dev/uncovered-networks"
 
 // A warning names at most maxInterfacesNamed interfaces, and maxPodsNamed pods for each of them.
 const (
 	maxInterfacesNamed = 4
 	maxPodsNamed       = 3
 )
-
-// networkPolicy is the form in which a NetworkPolicy is cached.
-type networkPolicy struct {
-	metav1.TypeMeta
-	metav1.ObjectMeta
-	// selector is nil if the policy selects no pod, or is beyond a limit.
-	selector labels.Selector
-	// acknowledged is the value of [acknowledgedAnnotation].
-	acknowledged string
-	// exceeded says why the policy is not checked, or is nil.
-	exceeded error
-}
-
-func decodePolicy(stored *networkingv1.NetworkPolicy) *networkPolicy {
-	p, acknowledged := &networkPolicy{ObjectMeta: bounded.Meta(&stored.ObjectMeta)}, stored.Annotations[acknowledgedAnnotation]
-	p.exceeded = bounded.Check(stored.Spec.PodSelector.Size()+len(acknowledged), bounded.CachedBytes, "bytes in spec.podSelector and "+acknowledgedAnnotation)
-	if p.exceeded == nil {
-		// Early versions of Kubernetes have stored invalid selectors, which select no pod.
-		p.selector, _ = metav1.LabelSelectorAsSelector(&stored.Spec.PodSelector)
-		p.acknowledged = acknowledged
-	}
-	return p
-}
-
-// DeepCopyObject implements [runtime.Object].
-func (p *networkPolicy) DeepCopyObject() runtime.Object {
-	c := *p
-	p.DeepCopyInto(&c.ObjectMeta)
-	return &c
-}
 
 type exposedPod struct {
 	*pod
@@ -64,25 +25,19 @@ type exposedPod struct {
 // gaps maps each underlay interface that a policy does not cover to the selected pods that have it.
 type gaps map[attachment][]string
 
-// findGaps returns the underlay interfaces of the pods that the policy selects, except in networks that the
-// policy acknowledges.
-func findGaps(policy *networkPolicy, pods []exposedPod) gaps {
-	if policy.selector == nil {
-		return nil
-	}
-	acknowledged, found := sets.New(listAcknowledgedNetworks(policy)...), gaps{}
-	for _, p := range pods {
-		if !policy.selector.Matches(labels.Set(p.Labels)) {
+// findGaps returns the uncovered interfaces of the pods that the policy selects, except in networks that it exempts.
+func findGaps(p *policy.Policy, pods []exposedPod) gaps {
+	found := gaps{}
+	for _, pod := range pods {
+		if !p.Selects(pod.Labels) {
 			continue
 		}
-		name := p.Name
-		if p.machine != "" {
-			name += " (machine " + p.machine + ")"
+		name := pod.Name
+		if pod.machine != "" {
+			name += " (machine " + pod.machine + ")"
 		}
-		for _, a := range p.underlay {
-			// As in a pod's annotation, a network of the same namespace may be written without the namespace.
-			shortName := strings.TrimPrefix(a.network, policy.Namespace+"/")
-			if !acknowledged.Has(a.network) && !acknowledged.Has(shortName) {
+		for _, a := range pod.underlay {
+			if !p.Exempts(a.network) {
 				found[a] = append(found[a], name)
 			}
 		}
@@ -90,8 +45,20 @@ func findGaps(policy *networkPolicy, pods []exposedPod) gaps {
 	return found
 }
 
-func listAcknowledgedNetworks(policy *networkPolicy) []string {
-	return strings.Fields(strings.ReplaceAll(policy.acknowledged, ",", " "))
+// isTooLarge reports whether a policy allows nothing on a LAN, because it is beyond a limit.
+func (s Settings) isTooLarge(p *policy.Policy) bool { return s.Enforced && p.Exceeded != nil }
+
+// problem is the warning for a policy. It has no lines if the policy needs none.
+type problem struct {
+	reason string
+	lines  []string
+}
+
+func (s Settings) warn(p *policy.Policy, found gaps) problem {
+	if s.isTooLarge(p) {
+		return problem{"PolicyTooLarge", []string{"the policy isolates pods on a LAN and allows them nothing, because " + p.Exceeded.Error()}}
+	}
+	return problem{"InterfaceNotCovered", found.describe(p)}
 }
 
 func (g gaps) sortedInterfaces() []attachment {
@@ -102,14 +69,11 @@ func (g gaps) sortedInterfaces() []attachment {
 
 // describe returns the lines of the warning for a policy: one for each interface, and the way out. It returns
 // nil if there is no gap.
-func (g gaps) describe(policy *networkPolicy) (lines []string) {
-	if policy.exceeded != nil {
-		return []string{"the policy is not checked for underlay interfaces, because " + policy.exceeded.Error()}
-	}
+func (g gaps) describe(p *policy.Policy) (lines []string) {
 	if len(g) == 0 {
 		return nil
 	}
-	networks := listAcknowledgedNetworks(policy)
+	networks := slices.Clone(p.Exempt)
 	for i, a := range g.sortedInterfaces() {
 		if i == maxInterfacesNamed {
 			lines = append(lines, fmt.Sprintf("the policy does not cover %d more", len(g)-i))
@@ -126,5 +90,5 @@ func (g gaps) describe(policy *networkPolicy) (lines []string) {
 		lines = append(lines, fmt.Sprintf("the policy does not cover %s (network %s) of %s %s", a.ifname, a.network, noun, pods))
 	}
 	return append(lines, fmt.Sprintf(
-		"underlay traffic bypasses NetworkPolicies: filter it elsewhere, then annotate the policy with %s=%s", acknowledgedAnnotation, strings.Join(networks, ",")))
+		"this traffic bypasses NetworkPolicies: filter it elsewhere, then annotate the policy with %s=%s", policy.ExemptAnnotation, strings.Join(networks, ",")))
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/testing/boundedtest"
 )
@@ -72,11 +73,11 @@ func FuzzPolicyAndNetwork(f *testing.F) {
 		parseNetwork(text)
 		var stored networkingv1.NetworkPolicy
 		if bounded.Object([]byte(text), bounded.ReviewedValues, &stored) != nil {
-			stored.Annotations = map[string]string{acknowledgedAnnotation: text}
+			stored.Annotations = map[string]string{policy.ExemptAnnotation: text}
 		}
-		policy := decodePolicy(&stored)
-		got := newWarning(policy, findGaps(policy, []exposedPod{{&pod{}, []attachment{{"net1", "shop/lan"}}}})).message
-		if len(got) > bounded.MessageBytes || strings.HasPrefix(got, "the policy is not checked") != (policy.exceeded != nil) {
+		decoded := policy.NewNamespace([]*policy.Policy{policy.Decode(&stored)})[0]
+		got := Settings{Enforced: true}.newWarning(decoded, findGaps(decoded, []exposedPod{{&pod{}, []attachment{{"net1", "shop/lan"}}}})).message
+		if len(got) > bounded.MessageBytes || strings.HasPrefix(got, "the policy isolates") != (decoded.Exceeded != nil) {
 			t.Errorf("the warning has %d bytes: %.200s", len(got), got)
 		}
 	}, [3]string{`{"plugins":[`, "0,", "0]}"}, [3]string{"", "a,", ""},

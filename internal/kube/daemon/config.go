@@ -67,6 +67,8 @@ type Config struct {
 	// PodResourceInject lets a pod name a group of networks. The webhook then adds these networks and their
 	// devices to the pod (internal/controller/admission/group.go).
 	PodResourceInject bool `json:"podResourceInject"`
+	// EnforceNetworkPolicies applies NetworkPolicies to the interfaces on a LAN. The chart sets it by default.
+	EnforceNetworkPolicies bool `json:"enforceNetworkPolicies"`
 	// Subnets configures SpiderSubnets and automatic pools. It is read from subnets.yml.
 	Subnets application.Settings `json:"-"`
 	// GC configures how leaked addresses are released.
@@ -134,6 +136,7 @@ func DefaultConfig() Config {
 const (
 	settingsFile = "settings.yml"
 	probesFile   = "probes.yml"
+	policiesFile = "policies.yml"
 	subnetsFile  = "subnets.yml"
 )
 
@@ -148,7 +151,7 @@ func LoadConfig(path string) (Config, error) {
 	for _, f := range []struct {
 		path string
 		into any
-	}{{path, &c}, {beside(settingsFile), &c}, {beside(probesFile), &c}, {beside(subnetsFile), &c.Subnets}} {
+	}{{path, &c}, {beside(settingsFile), &c}, {beside(probesFile), &c}, {beside(policiesFile), &c}, {beside(subnetsFile), &c.Subnets}} {
 		text, err := os.ReadFile(f.path)
 		if errors.Is(err, os.ErrNotExist) && f.path != path {
 			continue

@@ -40,14 +40,20 @@ func Dial(ctx context.Context, path string) (*Client, error) {
 // Send sends a change to the node-network container and waits for its report. After an error, the connection
 // is unusable.
 func (c *Client) Send(ctx context.Context, change DesiredStateChange) (report ProblemReport, err error) {
+	err = c.Exchange(ctx, change, &report)
+	return report, err
+}
+
+// Exchange is [Client.Send] for the socket of a feature, which has messages of its own.
+func (c *Client) Exchange(ctx context.Context, change, report any) (err error) {
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
 	if err = writeJSON(c.conn, change); err == nil {
-		err = c.reports.Decode(&report)
+		err = c.reports.Decode(report)
 	}
 	if err != nil {
-		return report, fmt.Errorf("tell the container of the node's network: %w", err)
+		return fmt.Errorf("tell the container of the node's network: %w", err)
 	}
-	return report, nil
+	return nil
 }
 
 // Close ends the connection. The node's network keeps the state that was last sent.
@@ -85,7 +91,7 @@ func WithdrawAddress(ctx context.Context, path string, from Attachment) error {
 
 // Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It makes one
 // call of apply at a time.
-func Serve(ctx context.Context, path string, apply func(DesiredStateChange) ProblemReport) error {
+func Serve[Change, Report any](ctx context.Context, path string, apply func(Change) Report) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // An earlier process may have left it.
 		return fmt.Errorf("remove an old socket: %w", err)
 	}
@@ -103,7 +109,7 @@ func Serve(ctx context.Context, path string, apply func(DesiredStateChange) Prob
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
 	var turn sync.Mutex
-	applyInTurn := func(c DesiredStateChange) ProblemReport {
+	applyInTurn := func(c Change) Report {
 		turn.Lock()
 		defer turn.Unlock()
 		return apply(c)
@@ -121,14 +127,14 @@ func Serve(ctx context.Context, path string, apply func(DesiredStateChange) Prob
 }
 
 // serveConnection applies each change that arrives on a connection, and replies with the report.
-func serveConnection(ctx context.Context, conn *net.UnixConn, apply func(DesiredStateChange) ProblemReport) {
+func serveConnection[Change, Report any](ctx context.Context, conn *net.UnixConn, apply func(Change) Report) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if requireRootPeer(conn) != nil {
 		return
 	}
 	for changes := json.NewDecoder(conn); ; {
-		var change DesiredStateChange
+		var change Change
 		if changes.Decode(&change) != nil || writeJSON(conn, apply(change)) != nil {
 			return // The agent sees the connection close, and reconnects.
 		}

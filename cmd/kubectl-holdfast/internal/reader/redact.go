@@ -156,7 +156,7 @@ func configurationText(configuration string) string {
 func (*redactor) settings(files map[string]string) map[string]string {
 	safe := maps.Clone(files)
 	for name, text := range files {
-		if !slices.Contains([]string{"conf.yml", "settings.yml", "probes.yml", "subnets.yml", "scheduling.yml"}, name) {
+		if !slices.Contains([]string{"conf.yml", "settings.yml", "probes.yml", "policies.yml", "subnets.yml", "scheduling.yml"}, name) {
 			safe[name] = configurationText(text)
 		}
 	}
