@@ -105,6 +105,13 @@ func (s *cliSession) printExplanation(e *explanation) error {
 	addInterfaces(false)
 	addFindings(false, "Warning: ")
 	addScheduling(false)
+	if len(e.Policies) > 0 {
+		paragraphs = append(paragraphs, func() {
+			for _, p := range e.Policies {
+				s.out.Wrap("", 2, p.Sentence())
+			}
+		})
+	}
 	for n, print := range paragraphs {
 		if n > 0 || s.output != "" {
 			fmt.Fprintln(s.out)

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/internal/base/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/policy"
 	"github.com/holdfast-ipam/holdfast/internal/feature/placement/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/feature/rails/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/ipam/forecast"
@@ -33,6 +34,8 @@ type Explanation struct {
 	Scheduling []affinity.Explanation `json:"scheduling,omitempty"`
 	// Findings has what is wrong besides the errors of the interfaces.
 	Findings []forecast.Finding `json:"findings,omitempty"`
+	// Policies has the NetworkPolicies that isolate a pod of the cluster.
+	Policies []policy.Explanation `json:"networkPolicies,omitempty"`
 	// Refused is the last failure of the first waiting pod that has one. It is empty for the pods of files.
 	Refused PodRefusal `json:"-"`
 	// WebhookSaysNoAddress is set if only the webhook has seen that a pod gets no address, because the user may read less.

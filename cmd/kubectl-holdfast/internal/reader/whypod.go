@@ -56,7 +56,7 @@ func (r *Reader) ExplainPod(ctx context.Context, pod *corev1.Pod) (e *Explanatio
 		}
 	}
 	c.MarkRenumberedAddresses(e.Interfaces)
-	e.Refused = r.lastRefusal(ctx, pod)
+	e.Refused, e.Policies = r.lastRefusal(ctx, pod), r.explainPolicies(ctx, pod, e.Interfaces)
 	if r.checkMasters(ctx, e.Interfaces); !hasEnded {
 		e.Findings = why.WithoutRepetitions(c.JudgePod(ctx, pod, owner, e.Refused.Text != "", e.Interfaces), e.Interfaces)
 	}
