@@ -183,7 +183,7 @@ neighbours: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/neighbours.json -- -tags e2e -vet=off -count 1 -timeout 3h -run '$(RUN)' -skip '$(SKIP)' ./e2e/neighbours
 
 .PHONY: conformance
-conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; 30 more with a cold Go cache; NETWORK=default or underlay for one)
+conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; 30 more with a cold Go cache; NETWORK=default or underlay for one, NETWORK=policies for Kubernetes' tests of NetworkPolicies)
 	@RESULTS=$(RESULTS) e2e/conformance/run $(NETWORK)
 
 fuzz: ## every fuzz target for TIME each (20s)

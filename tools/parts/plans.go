@@ -111,6 +111,7 @@ func soakParts(seed uint32) []part {
 	return append(parts,
 		makes("conformance-default", "conformance", "NETWORK=default").onCluster(),
 		makes("conformance-underlay", "conformance", "NETWORK=underlay").onCluster(),
+		makes("conformance-policies", "conformance", "NETWORK=policies").onCluster(),
 		makes("kind-test", "kind-test").onCluster(),
 		makes("manual", "manual").onCluster(),
 		neighbours("oldest", "RUN=OldestKubernetes"),
