@@ -58,6 +58,9 @@ func (s Settings) warn(p *policy.Policy, found gaps) problem {
 	if s.isTooLarge(p) {
 		return problem{"PolicyTooLarge", []string{"the policy isolates pods on a LAN and allows them nothing, because " + p.Exceeded.Error()}}
 	}
+	if p.Exceeded != nil {
+		return problem{"InterfaceNotCovered", []string{"the policy is not checked for underlay interfaces, because " + p.Exceeded.Error()}}
+	}
 	return problem{"InterfaceNotCovered", found.describe(p)}
 }
 

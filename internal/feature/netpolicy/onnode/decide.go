@@ -128,13 +128,3 @@ func changed[T any](was, is map[string]*T) map[string]*T {
 	}
 	return items
 }
-
-// findFormerRight returns a set that gives an address rights which a pod with these labels does not have, or nil.
-func findFormerRight(sets []*policy.Set, addr netip.Addr, namespaceLabels, podLabels map[string]string) *policy.Set {
-	for _, s := range sets {
-		if s.Peers != nil && s.GroupOf(addr) != nil && !(s.Peers.MatchesNamespace(namespaceLabels) && s.Peers.MatchesPod(podLabels)) {
-			return s
-		}
-	}
-	return nil
-}

@@ -4,6 +4,7 @@
 //	onnode.go       has the caches and the loop, and closes a pod in its ADD
 //	attachments.go  remembers which interfaces get rules
 //	decide.go       computes the rules and the report
+//	rights.go       finds the rights that an address still has from an earlier pod
 //	report.go       writes the report
 package onnode
 
@@ -68,6 +69,7 @@ type Feature struct {
 	// changed wakes the loop, and reportChanged the writer of wantedReport.
 	changed, reportChanged chan struct{}
 	wantedReport           atomic.Pointer[wantedReport]
+	inForce                setsInForce
 	// ready is closed when the caches are filled, and attachments is loaded.
 	ready chan struct{}
 
@@ -132,7 +134,7 @@ func (f *Feature) Loops() []agentapi.Loop {
 func (f *Feature) Admit(ctx context.Context, q *cni.AddRequest, known *selection.Pod, entries []lessee.Entry) (err error) {
 	isClusters := q.IsGateway && q.Interface == cluster.FirstInterface // The cluster's own plugin judges such a bridge.
 	isOnLAN := policy.IsLANPlugin(q.Plugin) && !isClusters && !dra.IsInterface(q.Interface)
-	if !f.Config.EnforceNetworkPolicies || !isOnLAN && len(f.sets.All()) == 0 {
+	if !f.Config.EnforceNetworkPolicies || !isOnLAN && len(f.setsWithRights()) == 0 {
 		return nil
 	}
 	defer clock.Wake(f.changed)
@@ -202,17 +204,22 @@ func (f *Feature) networkOf(pod *corev1.Pod, q *cni.AddRequest) string {
 
 // checkFormerRights fails while a policy would take one of a pod's addresses for an earlier pod.
 func (f *Feature) checkFormerRights(pod *corev1.Pod, entries []lessee.Entry) error {
-	sets := f.sets.All()
+	sets := f.setsWithRights()
 	var namespaceLabels map[string]string
 	if n, ok := f.Namespaces.Get(pod.Namespace); ok {
 		namespaceLabels = n.Labels
 	}
 	for _, e := range entries {
 		if s := findFormerRight(sets, e.Addr, namespaceLabels, pod.Labels); s != nil {
-			return fmt.Errorf("whether %s has lost the rights of its last pod is %w: the controller has to remove it from AddressSet %s", e.Addr, agentapi.ErrRetrySoon, s.Name)
+			return fmt.Errorf("whether %s has lost the rights of its last pod is %w: the controller and the nodes have to remove it from AddressSet %s", e.Addr, agentapi.ErrRetrySoon, s.Name)
 		}
 	}
 	return nil
+}
+
+// setsWithRights returns each version of a set that some node may have in its rules, or is about to get.
+func (f *Feature) setsWithRights() []*policy.Set {
+	return append(f.sets.All(), f.inForce.all(f.Now())...)
 }
 
 func (f *Feature) policiesOf(namespace string) policy.Namespace {
@@ -255,7 +262,10 @@ func (f *Feature) sendRules(ctx context.Context) (problems map[string]string, er
 	d := facts.decide()
 	f.wantedReport.Store(&wantedReport{facts.report(d, f.Node.UID)})
 	clock.Wake(f.reportChanged)
-	return f.send(ctx, &d)
+	if problems, err = f.send(ctx, &d); err == nil {
+		f.inForce.note(f.Now(), facts.sets)
+	}
+	return problems, err
 }
 
 // gather reads the caches and the journal, and forgets the attachments whose sandboxes have ended.
