@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -22,8 +23,10 @@ func newNetworkReader(clients *kube.Clients) *readahead.Reader {
 	})
 }
 
-// readNetworksAhead has the networks read that Multus needs for a pod's eth0. It loads the cluster's default network also
-// for a pod that names another one. was is the previous pod of that name, or nil.
+// mostNetworksAhead limits the networks that the agent keeps for one pod, because a tenant may name hundreds.
+const mostNetworksAhead = 6
+
+// readNetworksAhead has the networks read that Multus needs for a pod. was is the previous pod of that name, or nil.
 func (a *Agent) readNetworksAhead(was, pod *corev1.Pod) {
 	if was != nil && was.UID != pod.UID { // The watch has missed a deletion.
 		a.networks.Forget(identity.RuntimePodUID(was))
@@ -31,7 +34,17 @@ func (a *Agent) readNetworksAhead(was, pod *corev1.Pod) {
 	if !a.options.ReadsNetworksAhead || pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) {
 		return
 	}
-	named := selection.NamedNetworks(pod, a.config.ClusterNetwork)[cluster.FirstInterface]
-	networks := slices.DeleteFunc([]string{a.config.ClusterNetwork, named}, func(name string) bool { return name == "" })
-	a.networks.Expect(identity.RuntimePodUID(pod), pod.Status.PodIP == "", networks...)
+	a.networks.Expect(identity.RuntimePodUID(pod), pod.Status.PodIP == "", networksAhead(pod, a.config.ClusterNetwork)...)
+}
+
+// networksAhead returns the first networks of a pod. Multus loads the cluster's default network also for a pod that
+// names another one for eth0.
+func networksAhead(pod *corev1.Pod, clusterNetwork string) (networks []string) {
+	named := selection.NamedNetworks(pod, clusterNetwork)
+	for _, name := range slices.Concat([]string{clusterNetwork, named[cluster.FirstInterface]}, slices.Sorted(maps.Values(named))) {
+		if name != "" && len(networks) < mostNetworksAhead && !slices.Contains(networks, name) {
+			networks = append(networks, name)
+		}
+	}
+	return networks
 }

@@ -58,6 +58,10 @@ func TestPodOnTheLANWaitsForOneReadWithoutTheAgentAndForItsStatusWithASecondInte
 	n.sent(0, getNetwork)
 	n.must(n.add(n.pod("two", defaultNetworkAnnotation, "default/vlan", nadv1.NetworkAttachmentAnnot, "vlan")))
 	n.sent(2, getNetwork, patchStatus)
+	three := n.pod("three", nadv1.NetworkAttachmentAnnot, "vlan")
+	n.startAgent(lanConfig).Expect(three.Args[3][1], true, "default/vlan")
+	n.must(n.add(three))
+	n.sent(2, patchStatus)
 }
 
 func TestAgentOpensNoClosedNamespaceAndChoosesNoOtherPlugin(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 	nadclient "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/client/clientset/versioned/typed/k8s.cni.cncf.io/v1"
+	"gopkg.in/k8snetworkplumbingwg/multus-cni.v4/pkg/k8sclient"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
@@ -29,6 +30,18 @@ const (
 type connection struct {
 	core     coreclient.CoreV1Interface
 	networks nadclient.K8sCniCncfIoV1Interface
+}
+
+// connect makes Multus' own client, unless the sandbox has it already.
+func (s *sandbox) connect() error {
+	if s.recorder != nil {
+		return nil
+	}
+	c, err := k8sclient.GetK8sClient(s.Kubeconfig, nil)
+	if err == nil {
+		s.api, s.recorder = connection{c.Client.CoreV1(), c.NetClient.K8sCniCncfIoV1()}, c.EventRecorder
+	}
+	return err
 }
 
 func connectAnew(kubeconfig string) (c connection, err error) {
@@ -55,6 +68,9 @@ func ask[T any](s *sandbox, request func(context.Context, connection) (T, error)
 		value T
 		err   error
 		by    connection
+	}
+	if err := s.connect(); err != nil {
+		return *new(T), err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

@@ -19,17 +19,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// client returns Multus' own client with four calls replaced. If it returns nil, Multus tries to make one, and says why
-// it cannot.
+// client returns a client that has only the four calls which Multus makes. It costs nothing until one of them needs the
+// API server. Without a kubeconfig it is nil, and Multus decides what that means.
 func (s *sandbox) client() *k8sclient.ClientInfo {
-	c, err := k8sclient.GetK8sClient(s.Kubeconfig, nil)
-	if err != nil || c == nil {
+	if s.Kubeconfig == "" {
 		return nil
 	}
-	s.api = connection{c.Client.CoreV1(), c.NetClient.K8sCniCncfIoV1()}
-	c.Client, c.NetClient = clientset{c.Client, s}, networkClientset{c.NetClient, s}
-	c.EventRecorder = recorder{c.EventRecorder, s}
-	return c
+	return &k8sclient.ClientInfo{Client: clientset{sandbox: s}, NetClient: networkClientset{sandbox: s}, EventRecorder: recorder{sandbox: s}}
 }
 
 // Eventf lets the report of an interface go the way of the status. A pod that names no network gets none.
@@ -39,7 +35,9 @@ func (r recorder) Eventf(pod runtime.Object, eventType, reason, format string, a
 	case s.mayLeaveStatus && eventType == corev1.EventTypeNormal:
 		s.events = append(s.events, kube.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...), Time: time.Now()})
 	default:
-		r.EventRecorder.Eventf(pod, eventType, reason, format, args...)
+		if s.connect() == nil {
+			s.recorder.Eventf(pod, eventType, reason, format, args...)
+		}
 	}
 }
 
@@ -55,7 +53,7 @@ func (n networks) Get(_ context.Context, name string, _ metav1.GetOptions) (*nad
 	return n.sandbox.readNetwork(n.namespace, name)
 }
 
-// These types lead from Multus' client to the four calls.
+// These types lead from Multus' client to the four calls. Their embedded interfaces are nil.
 type (
 	recorder struct {
 		record.EventRecorder
@@ -88,18 +86,14 @@ type (
 	}
 )
 
-func (c clientset) CoreV1() coreclient.CoreV1Interface {
-	return coreGroup{c.Interface.CoreV1(), c.sandbox}
-}
+func (c clientset) CoreV1() coreclient.CoreV1Interface { return coreGroup{sandbox: c.sandbox} }
 
-func (g coreGroup) Pods(namespace string) coreclient.PodInterface {
-	return pods{g.CoreV1Interface.Pods(namespace), g.sandbox}
-}
+func (g coreGroup) Pods(string) coreclient.PodInterface { return pods{sandbox: g.sandbox} }
 
 func (c networkClientset) K8sCniCncfIoV1() nadclient.K8sCniCncfIoV1Interface {
-	return networkGroup{c.Interface.K8sCniCncfIoV1(), c.sandbox}
+	return networkGroup{sandbox: c.sandbox}
 }
 
 func (g networkGroup) NetworkAttachmentDefinitions(namespace string) nadclient.NetworkAttachmentDefinitionInterface {
-	return networks{g.K8sCniCncfIoV1Interface.NetworkAttachmentDefinitions(namespace), g.sandbox, namespace}
+	return networks{sandbox: g.sandbox, namespace: namespace}
 }

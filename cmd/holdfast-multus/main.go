@@ -4,7 +4,7 @@
 // Multus' own program reads the pod three times, and fails the sandbox if the first answer takes 250 ms. Here the pod
 // is made from what the runtime has passed. A pod that names no network waits for no request, and neither does one that
 // has only eth0 on a LAN of Holdfast: the agent has read its network (package readahead), and its network status goes to a
-// [networkstatus.Backlog]. Any other pod waits for one read of each other network and for one write of its status.
+// [networkstatus.Backlog]. Any other pod waits for one write of its status, and for a read of each network that is no such LAN.
 //
 // Configuration, cache and errors are Multus' own, so either program can end the sandboxes of the other.
 //
@@ -26,6 +26,7 @@ import (
 var version string
 
 func main() {
+	debug.SetGCPercent(400) // The libraries' start nearly fills Go's first heap, and a call is over before a collection pays.
 	printsVersion := flag.Bool("version", false, "print the version")
 	flag.Parse()
 	if *printsVersion {

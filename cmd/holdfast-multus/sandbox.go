@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/record"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/network/networkstatus"
@@ -52,7 +53,9 @@ type sandbox struct {
 	// networks has those that were read, by namespace/name. events has those that wait for the status.
 	networks map[string]*nadv1.NetworkAttachmentDefinition
 	events   []kube.Event
+	// api and recorder are set by connect.
 	api      connection
+	recorder record.EventRecorder
 }
 
 // newSandbox leaves it to Multus to report bad input.
