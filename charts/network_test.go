@@ -53,7 +53,10 @@ func multusClaims(t *testing.T, c *chart) {
 		hasFlag(t, c.render(t, "global.ipamUNIXSocketHostPath=/run/x.sock").container(t, multus, "config"), "--agent-socket", "/run/x.sock")
 	})
 	claim(t, "its entry point cannot remove the node's configuration", func(t *testing.T) {
-		hasFlag(t, c.render(t, thickMultus).container(t, multus, "multus"), "--cni-conf-dir", "/run/multus")
+		// The entry point ends if it cannot write to one of these directories.
+		entryPoint := c.render(t, thickMultus).container(t, multus, "multus")
+		hasFlag(t, entryPoint, "--cni-conf-dir", "/run/multus")
+		hasFlag(t, entryPoint, "--multus-cni-conf-dir", "/run/multus")
 	})
 	claim(t, "its keeper and the node's keeper see whether the plugin of a mesh is installed", func(t *testing.T) {
 		r := c.render(t)

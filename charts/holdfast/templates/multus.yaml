@@ -260,8 +260,9 @@ spec:
             - --multus-bin-file=/usr/src/multus-cni/bin/multus-shim
             {{- end }}
             - --cni-bin-dir={{ dir $plugin }}
-            # The program insists on copying a configuration. Nothing reads the copy.
+            # The program insists on copying a configuration, and on making a directory. Nothing reads either.
             - --cni-conf-dir=/run/multus
+            - --multus-cni-conf-dir=/run/multus
             - --multus-conf-file=/etc/multus/{{ $settings }}
           securityContext: {{- include "holdfast.installerSecurityContext" . | nindent 12 }}
           {{- with $multus.resources }}
