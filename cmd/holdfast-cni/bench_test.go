@@ -25,7 +25,7 @@ const (
 	benchMacvlan     = `{"type":"macvlan","master":"eth0",` + benchIPAM
 	benchCoordinator = `}},{"type":"coordinator","ipam_unix_socket_path":"SOCKET"}`
 	benchOfREADME    = benchMacvlan + beforeCoordinator + benchCoordinator
-	benchBridge      = `{"type":"bridge","bridge":"br0","disableContainerInterface":true},{"type":"holdfast-quiet",` + benchIPAM + `}}`
+	benchBridge      = `{"type":"bridge","bridge":"br0","disableContainerInterface":true},{"type":"holdfast-quiet","mainPlugin":{"type":"bridge","bridge":"br0"},` + benchIPAM + `}}`
 )
 
 // timedNetwork is a network's real plugins on a node of their own. The agent is played, and there is no Multus.

@@ -96,10 +96,12 @@ func (n *Network) adviseLocalBridge() string {
 		`or "localBridge": true beside "type" in a CNI configuration)`, section)
 }
 
-func (n *Network) listBridgeUplinks(bridge *netlink.Bridge) ([]uplinkPort, error) {
-	ports, err := listPorts(bridge)
-	if err != nil {
-		return nil, err
+func (n *Network) listBridgeUplinks(bridge *netlink.Bridge) (uplinks []uplinkPort, err error) {
+	ports := n.seenUplinks
+	if n.seenUplinks = nil; len(ports) == 0 {
+		if ports, err = listPorts(bridge); err != nil {
+			return nil, err
+		}
 	}
 	var vlans map[int32][]*nl.BridgeVlanInfo
 	usesOnlyTrunk := n.VLAN == 0 && len(n.VLANTrunk) > 0 // The pod chooses among the trunk's VLANs.
@@ -110,7 +112,6 @@ func (n *Network) listBridgeUplinks(bridge *netlink.Bridge) ([]uplinkPort, error
 		}
 	}
 	podVLAN := cmp.Or(n.VLAN, defaultVLANOf(bridge))
-	var uplinks []uplinkPort
 	for _, port := range slices.DeleteFunc(ports, isGuestPort) {
 		isMember := slices.ContainsFunc(vlans[int32(port.Attrs().Index)], func(v *nl.BridgeVlanInfo) bool { return int(v.Vid) == podVLAN })
 		uplinks = append(uplinks, uplinkPort{name: port.Attrs().Name, deadState: describeDeadLink(port), carriesVLAN: isMember || !needsVLAN})

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
@@ -117,14 +118,28 @@ func findLinkByIndex(index int) []netlink.Link {
 	return []netlink.Link{link}
 }
 
-// listPorts returns the ports of a bridge, or the members of a bond.
+// listPorts returns the ports of a bridge, or the members of a bond. The kernel filters them, because the node has a
+// link for each pod. It also leaves out the statistics.
 func listPorts(master netlink.Link) ([]netlink.Link, error) {
-	links, err := netns.Dump(netlink.LinkList)
-	if err != nil {
-		return nil, fmt.Errorf("list the node's interfaces: %w", err)
+	messages, err := netns.Dump(func() ([][]byte, error) {
+		request := nl.NewNetlinkRequest(unix.RTM_GETLINK, unix.NLM_F_DUMP)
+		request.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
+		request.AddData(nl.NewRtAttr(unix.IFLA_MASTER, nl.Uint32Attr(uint32(master.Attrs().Index))))
+		request.AddData(nl.NewRtAttr(unix.IFLA_EXT_MASK, nl.Uint32Attr(skipStatistics)))
+		return request.Execute(unix.NETLINK_ROUTE, unix.RTM_NEWLINK)
+	})
+	ports := make([]netlink.Link, len(messages))
+	for i := 0; i < len(ports) && err == nil; i++ {
+		ports[i], err = netlink.LinkDeserialize(nil, messages[i])
 	}
-	return slices.DeleteFunc(links, func(l netlink.Link) bool { return l.Attrs().MasterIndex != master.Attrs().Index }), nil
+	if err != nil {
+		return nil, fmt.Errorf("list the ports of %s: %w", master.Attrs().Name, err)
+	}
+	return ports, nil
 }
+
+// skipStatistics is RTEXT_FILTER_SKIP_STATS of linux/rtnetlink.h.
+const skipStatistics = 1 << 3
 
 // findPhysicalFunctionFault checks the NIC that provides the pod's SR-IOV virtual function.
 func (n *Network) findPhysicalFunctionFault() *Fault {

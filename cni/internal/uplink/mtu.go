@@ -62,7 +62,7 @@ func (n *Network) keepLinuxBridgeMTU() error {
 	case port == nil, n.MTU > 0:
 		return nil
 	}
-	mtu, err := raiseContainerPorts(bridge.Attrs().Index)
+	mtu, err := n.raiseContainerPorts(bridge.Attrs().Index)
 	if err != nil || !n.inheritsMTU || mtu == defaultPortMTU {
 		return err
 	}
@@ -97,7 +97,7 @@ func fixBridgeMTU(bridge netlink.Link) error {
 //
 // The ports of other pods are raised too. Otherwise they would hold the bridge's MTU down, and that could not be
 // distinguished from an MTU that the administrator has set.
-func raiseContainerPorts(bridgeIndex int) (mtu int, err error) {
+func (n *Network) raiseContainerPorts(bridgeIndex int) (mtu int, err error) {
 	for round := range maxRaiseRounds {
 		// The bridge is read first, so that a port that has lowered its MTU is in the list.
 		bridge, err := netlink.LinkByIndex(bridgeIndex)
@@ -108,7 +108,8 @@ func raiseContainerPorts(bridgeIndex int) (mtu int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		uplinkMTU := lowestMTU(slices.DeleteFunc(slices.Clone(ports), isGuestPort))
+		n.seenUplinks = slices.DeleteFunc(slices.Clone(ports), isGuestPort)
+		uplinkMTU := lowestMTU(n.seenUplinks)
 		mtu = min(bridge.Attrs().MTU, cmp.Or(uplinkMTU, maxBridgeMTU))
 		if mtu > defaultPortMTU && round > 0 {
 			return mtu, fixBridgeMTU(bridge) // The next pod does not lower the bridge even for a moment.

@@ -59,6 +59,9 @@ type Network struct {
 	netnsPath, ifName string
 	// inheritsMTU is set if the pod's interface gets the MTU of its Linux bridge.
 	inheritsMTU bool
+	// seenUplinks has the Linux bridge's uplinks from the work on its MTU. The first check takes them, because a list
+	// of ports costs more with each pod.
+	seenUplinks []netlink.Link
 }
 
 // Describe returns the Network of a pod's interface. conf is the configuration of the calling plugin. An IPAM
