@@ -54,6 +54,8 @@ func (c *Cluster) CreateNode(ctx context.Context, name string) (uid string, err 
 type Pod struct {
 	Name, Node, Pools, Set, SetUID string
 	Annotations                    map[string]string
+	// IsMachine makes it the pod of a virtual machine of the same name.
+	IsMachine bool
 }
 
 // CreatePod creates a pod that is bound to its node, and returns its UID.
@@ -74,6 +76,10 @@ func (c *Cluster) CreatePod(ctx context.Context, p Pod) (uid string, err error) 
 		object.OwnerReferences = []metav1.OwnerReference{{
 			APIVersion: "apps/v1", Kind: "StatefulSet", Name: p.Set, UID: types.UID(p.SetUID), Controller: &yes,
 		}}
+	}
+	if p.IsMachine {
+		object.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
+		object.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachineInstance", Name: p.Name, UID: "instance", Controller: new(true)}}
 	}
 	made, err := c.Kube.CoreV1().Pods(Namespace).Create(ctx, object, metav1.CreateOptions{})
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/identity"
 	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
@@ -27,12 +28,15 @@ type podKind struct {
 	name string
 	// isSet is set for the pods of a StatefulSet, and returns if they are timed when they are recreated.
 	isSet, returns bool
+	// isMachine is set if each pod runs a virtual machine.
+	isMachine bool
 	// prepare creates what the workload needs in a subnet, and returns its annotations.
 	prepare func(l *lab, name string, subnet netip.Prefix) map[string]string
 }
 
 // BenchmarkKindsOfPods times the agent's part in ADD and DEL, one call at a time, for a workload of 20 and of 200 pods
-// on one node. As in a cluster, each pod is bound a moment before its ADD. The figures are of the last ten pods.
+// on one node. As in a cluster, each pod is bound a moment before its ADD. The figures are of the last ten pods. The
+// earlier ones ask as soon as they are bound, so the agent has done nothing ahead: their figure is called unprepared.
 func BenchmarkKindsOfPods(b *testing.B) {
 	kinds := []podKind{
 		{name: "stateless", prepare: (*lab).ownPool},
@@ -41,6 +45,7 @@ func BenchmarkKindsOfPods(b *testing.B) {
 		{name: "static", isSet: true, prepare: (*lab).staticAddresses},
 		{name: "automatic-pool", isSet: true, prepare: (*lab).subnet},
 		{name: "per-node", prepare: (*lab).poolInParts},
+		{name: "machine", isMachine: true, prepare: (*lab).machines},
 	}
 	for _, pods := range []int{20, 200} {
 		b.Run(fmt.Sprint("pods=", pods), func(b *testing.B) {
@@ -92,10 +97,18 @@ func (l *lab) subnet(name string, subnet netip.Prefix) map[string]string {
 	return map[string]string{"ipam.spidernet.io/subnet": fmt.Sprintf(`{"ipv4":[%q]}`, name)}
 }
 
+func (l *lab) machines(name string, subnet netip.Prefix) map[string]string {
+	fleet := apitest.NewFleet(l, l.server.Config())
+	for i := range l.pods {
+		l.did(nil, fleet.Object(l.Context(), identity.KubeVirtGroup, identity.KindMachine, fmt.Sprint(name, "-", i), "{}"))
+	}
+	return l.ownPool(name, subnet)
+}
+
 func (l *lab) measureKind(kind podKind, subnet netip.Prefix) {
 	const timed, kubeletsTime = 10, 100 * time.Millisecond
 	ctx, agent := l.Context(), &cni.Client{Socket: filepath.Join(l.dir, "s"), Patience: time.Minute}
-	template := driver.Pod{Node: "real", Annotations: kind.prepare(l, kind.name, subnet)}
+	template := driver.Pod{Node: "real", IsMachine: kind.isMachine, Annotations: kind.prepare(l, kind.name, subnet)}
 	if kind.isSet {
 		template.Set, template.SetUID = kind.name, apitest.Must[string](l)(l.CreateSet(ctx, kind.name, l.pods))
 		patch := apitest.Must[[]byte](l)(json.Marshal(template.Annotations))
@@ -137,6 +150,8 @@ func (l *lab) measureKind(kind podKind, subnet netip.Prefix) {
 		}
 	}
 	l.ReportMetric(0, "ns/op")
+	burst := slices.Sorted(slices.Values(times["add"][:l.pods-timed]))
+	l.ReportMetric(burst[len(burst)/2].Seconds()*1000, "add-unprepared-median-ms")
 	for verb, all := range times {
 		last := slices.Sorted(slices.Values(all[len(all)-timed:]))
 		l.ReportMetric(last[timed/2].Seconds()*1000, verb+"-median-ms")

@@ -127,6 +127,7 @@ func BenchmarkKindsOfNetworks(b *testing.B) {
 		{"only-ipv6", benchOfREADME, benchIPv6},
 		{"no-coordinator", benchMacvlan + `}}`, benchIPv4},
 		{"bridge", benchBridge, benchIPv4},
+		{"ptp", `{"type":"ptp",` + benchIPAM + `}}`, benchIPv4},
 	} {
 		for _, running := range []int{20, 200} {
 			b.Run(fmt.Sprintf("%s/pods=%d", c.name, running), func(b *testing.B) {

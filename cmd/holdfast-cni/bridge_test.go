@@ -35,7 +35,7 @@ import (
 var buildReferencePlugins = sync.OnceValue(func() error {
 	const plugins = "github.com/containernetworking/plugins/plugins/"
 	command := exec.Command("go", "build", "-C", "../../kind/programs", "-ldflags=-s -w", "-o", referencePlugins()+"/",
-		plugins+"main/bridge", plugins+"main/macvlan", plugins+"meta/portmap", plugins+"meta/sbr")
+		plugins+"main/bridge", plugins+"main/macvlan", plugins+"main/ptp", plugins+"meta/portmap", plugins+"meta/sbr")
 	if built := os.Getenv(builtPlugins); built != "" {
 		command = exec.Command("ln", "-s", built, referencePlugins())
 	}
