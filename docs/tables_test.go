@@ -27,7 +27,8 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 			all(t, "`(holdfast\\.dev/[a-z-]+)`", read(t, "reference/annotations.md"))},
 		{"states of an address, as JSON has them",
 			all(t, `State = "(\w+)"`, sources(t, "cmd/kubectl-holdfast")),
-			all(t, firstCell+" \\|", strings.NewReplacer("`spare`", "`held`", "`cool-down`", "`resting`", "`quarantined`", "`outside`").Replace(section(t, "start/concepts.md", "States of an address")))},
+			all(t, firstCell+" \\|", strings.NewReplacer("`spare`", "`held`", "`cool-down`", "`resting`", "`quarantined`", "`outside`").Replace(section(t, "start/concepts.md", "States of an address"))+
+				"| "+all(t, "has the \\[state\\]\\S+ (`\\w+`)", read(t, "special/subnets.md"))[0]+" |")},
 		{"commands of the kubectl plugin",
 			slices.DeleteFunc(all(t, `Use: +"(\w+)`, sources(t, "cmd/kubectl-holdfast")), func(name string) bool { return name == "holdfast" || name == "kubectl" }),
 			all(t, "(?m)^\\| `kubectl holdfast (\\w+)", read(t, "reference/commands.md"))},

@@ -28,10 +28,6 @@ func TestEachAlertHasItsPartOfThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/operations/monitoring.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	found := 0
 	for line := range strings.Lines(string(rules)) {
 		_, name, ok := strings.Cut(line, "- alert: ")
@@ -40,8 +36,16 @@ func TestEachAlertHasItsPartOfThePage(t *testing.T) {
 		}
 		found++
 		name = strings.TrimSpace(name)
-		if !strings.Contains(string(rules), "runbook: docs/operations/monitoring.md#"+strings.ToLower(name)+"\n") || !strings.Contains(string(page), "\n### "+name+"\n") {
-			t.Errorf("alert %s names no heading of docs/operations/monitoring.md", name)
+		path := "docs/operations/monitoring.md"
+		if strings.HasPrefix(name, "HoldfastSubnet") {
+			path = "docs/special/subnets.md"
+		}
+		page, err := os.ReadFile("../../" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(rules), "runbook: "+path+"#"+strings.ToLower(name)+"\n") || !strings.Contains(string(page), "\n### "+name+"\n") {
+			t.Errorf("alert %s names no heading of %s", name, path)
 		}
 	}
 	if found == 0 {

@@ -1,5 +1,5 @@
 # Alerts for any Prometheus: name this file in rule_files, or install it as a PrometheusRule with
-# spiderpoolAgent.prometheus.prometheusRule.install. docs/operations/monitoring.md says what to do about each.
+# spiderpoolAgent.prometheus.prometheusRule.install. The runbook of each says what to do.
 #
 # An agent's alerts get their node from holdfast_node_info. Where the scrape adds a label node,
 # a metric's own is called exported_node.
@@ -135,8 +135,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'SpiderSubnet {{ $labels.subnet }} lacks {{ $value }} addresses for the pools of its applications'
-          runbook: docs/operations/monitoring.md#holdfastsubnettoosmall
-          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/operations/monitoring.md#holdfastsubnettoosmall
+          runbook: docs/special/subnets.md#holdfastsubnettoosmall
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/special/subnets.md#holdfastsubnettoosmall
       - alert: HoldfastSubnetNearlyFull
         expr: >-
           sum by (subnet) (holdfast_subnet_addresses{state="allocated"})
@@ -146,8 +146,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Pools have {{ $value | humanizePercentage }} of the addresses of SpiderSubnet {{ $labels.subnet }}'
-          runbook: docs/operations/monitoring.md#holdfastsubnetnearlyfull
-          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/operations/monitoring.md#holdfastsubnetnearlyfull
+          runbook: docs/special/subnets.md#holdfastsubnetnearlyfull
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/special/subnets.md#holdfastsubnetnearlyfull
       - alert: HoldfastNodeCutOff
         # The time is 0 while an agent starts.
         expr: >-

@@ -103,8 +103,8 @@ tests:
           - exp_labels: {severity: warning, subnet: small}
             exp_annotations:
               summary: Pools have 95% of the addresses of SpiderSubnet small
-              runbook: docs/operations/monitoring.md#holdfastsubnetnearlyfull
-              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/operations/monitoring.md#holdfastsubnetnearlyfull
+              runbook: docs/special/subnets.md#holdfastsubnetnearlyfull
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/special/subnets.md#holdfastsubnetnearlyfull
       - {eval_time: 24m, alertname: HoldfastSubnetTooSmall}
       - eval_time: 27m
         alertname: HoldfastSubnetTooSmall
@@ -112,8 +112,8 @@ tests:
           - exp_labels: {severity: warning, subnet: small}
             exp_annotations:
               summary: SpiderSubnet small lacks 7 addresses for the pools of its applications
-              runbook: docs/operations/monitoring.md#holdfastsubnettoosmall
-              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/operations/monitoring.md#holdfastsubnettoosmall
+              runbook: docs/special/subnets.md#holdfastsubnettoosmall
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/special/subnets.md#holdfastsubnettoosmall
 
   - name: a node in trouble, and nobody elected
     interval: 1m
