@@ -22,7 +22,7 @@ import (
 const maxStatusDelay = 2 * time.Second
 
 func TestPoolStatusKeepsUpWithPodsThatStartAndGoOneAtATime(t *testing.T) {
-	s := begin(t, "status")
+	s := begin(t, "poolstatus")
 	pool := s.pool("p", "10.6.161.1-10.6.161.100")
 	pods, err := s.cluster.Kube.CoreV1().Pods(s.namespace).Watch(s.ctx, metav1.ListOptions{})
 	s.must(err)

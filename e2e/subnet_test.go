@@ -218,7 +218,7 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 }
 
 func TestOnlyNewAndGrownApplicationsWaitForTheController(t *testing.T) {
-	s := begin(t, "alone")
+	s := begin(t, "subnet-alone")
 	subnet := s.subnet("lan", "10.138.3.0/24", "10.138.3.11-10.138.3.30")
 	s.deployment("web", 2, template("web", "", from(subnet, "")))
 	s.statefulSet("db", 1, template("db", "", from(subnet, "")))
