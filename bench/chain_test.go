@@ -92,6 +92,7 @@ func TestManualHasTheMedianOfEachSystemInItsColumn(t *testing.T) {
 		{"a pod on the LAN, 1 at a time", "30", "10", "10", "20"},
 		{"the same with both IP versions and gateways", "30", "10", "10", "20"},
 		{"the same with IPv4 and the long probe", "160", "-", "-", "-"},
+		{"a pod with the LAN on net1", "30", "10", "10", "20"},
 		{"a pod on the LAN, 40 at a time", "30", "10", "10", "20"},
 		{"a pod on the LAN, API server paused for 2s", "30", "10", "-", "all 3 failed"},
 		{"a pod that names no network", "10", "-", "-", "20"},

@@ -8,7 +8,7 @@ import (
 // manualFile has the one table that the manual shows.
 const manualFile = "manual.md"
 
-// manualTable returns the few medians that a user needs, of the chain with eth0 on the least busy node and of the IPAM alone.
+// manualTable returns the few medians that a user needs, of the chain on the least busy node and of the IPAM alone.
 func (r *report) manualTable() table {
 	t := table{
 		title: "Median time of an ADD in ms",
@@ -23,6 +23,9 @@ func (r *report) manualTable() table {
 	add(fmt.Sprintf("a pod on the LAN, %d at a time", alone.Concurrency), alone)
 	add("the same with both IP versions and gateways", alone.withVariant(dualStack))
 	add("the same with IPv4 and the long probe", alone.withVariant(longProbe))
+	second := alone
+	second.Interface = secondInterface
+	add("a pod with the LAN on "+secondInterface, second)
 	add(fmt.Sprintf("a pod on the LAN, %d at a time", atOnce.Concurrency), atOnce)
 	add(fmt.Sprintf("a pod on the LAN, API server paused for %s", apiServerPause), paused)
 	t.add("a pod that names no network", r.summarizeADDs(plain.withHoldfast()), "-", "-", r.summarizeADDs(plain))
