@@ -22,7 +22,11 @@ const (
 	predecessorPatience = 2 * time.Second
 )
 
-const ipConflictAdvice = "find that host by its MAC address and remove the address from it, or, only if that host is to keep it, add the address to the pool's excludeIPs or to a SpiderReservedIP"
+const (
+	// neededAddressAdvice offers no reservation, because that would keep the address from the pod that needs it.
+	neededAddressAdvice = "find that host by its MAC address and remove the address from it"
+	ipConflictAdvice    = neededAddressAdvice + ", or, only if that host is to keep it, add the address to the pool's excludeIPs or to a SpiderReservedIP"
+)
 
 // addWithoutConflict requests addresses from the agent until it gets some that no other host has. If the coordinator
 // is the next plugin, that one may have to end the probe. prepare is called before each probe.
@@ -175,7 +179,10 @@ func silentGatewayError(addresses []Address, findings []detect.Finding) error {
 }
 
 func conflictError(conflicts []Conflict, reason string) error {
-	details := ipConflictAdvice
+	details := neededAddressAdvice
+	if reason == quarantinedReason {
+		details = ipConflictAdvice
+	}
 	if reason != "" {
 		details = reason + "; " + details
 	}
