@@ -167,14 +167,14 @@ func CureForFullPools(pod *selection.Pod) string {
 }
 
 // JudgeWaitingPod finds a pod of the workload that waits with other annotations than the template has by now. A Deployment
-// replaces such a pod itself.
+// replaces such a pod itself, and so does a StatefulSet with the strategy Recreate.
 func (w *Workload) JudgeWaitingPod(pod *corev1.Pod) (f Finding, isOutdated bool) {
 	template := w.Pods[0].Annotations
 	key := ChangedAnnotation(pod.Annotations, template)
 	isCurrent := w.Revision != "" && pod.Labels[appsv1.ControllerRevisionHashLabelKey] == w.Revision // A webhook has changed the pod.
 	ordinal, _ := identity.Ordinal(pod)
 	keepsRevision := w.Kind == "StatefulSet" && int64(ordinal)-w.FirstOrdinal < w.Partition
-	isReplaceable := slices.Contains([]string{"StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"}, w.Kind)
+	isReplaceable := slices.Contains([]string{"StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"}, w.Kind) && !w.Recreates
 	if key == "" || isCurrent || keepsRevision || !isReplaceable || namesGroup(template) || !cluster.AwaitsAddress(pod) || pod.DeletionTimestamp != nil {
 		return f, false
 	}

@@ -24,6 +24,7 @@ type PodSource struct {
 	FirstOrdinal int32
 
 	surges    bool
+	recreates bool
 	partition int32
 	revision  string
 }
@@ -57,6 +58,7 @@ func SourceOf(value metav1.Object) (PodSource, bool) {
 	case *appsv1.StatefulSet:
 		source := scaled(&v.Spec.Template, v.Spec.Replicas, v.Spec.Selector)
 		source.FirstOrdinal, source.revision = identity.StatefulSetOrdinalsOf(v).Start, v.Status.UpdateRevision
+		source.recreates = v.Spec.UpdateStrategy.Type == appsv1.RecreateStatefulSetStrategyType
 		if update := v.Spec.UpdateStrategy.RollingUpdate; update != nil && update.Partition != nil {
 			source.partition = *update.Partition
 		}
@@ -103,7 +105,7 @@ func scale(value *intstr.IntOrString, usual intstr.IntOrString, total int, round
 // Workload returns the pods that an object with this source makes.
 func (s *PodSource) Workload(apiVersion, kind, namespace string, object metav1.Object) *Workload {
 	w := &Workload{
-		Kind: kind, Namespace: namespace, Name: cmp.Or(object.GetName(), object.GetGenerateName()), Surges: s.surges, Revision: s.revision,
+		Kind: kind, Namespace: namespace, Name: cmp.Or(object.GetName(), object.GetGenerateName()), Surges: s.surges, Recreates: s.recreates, Revision: s.revision,
 		Replicas: int64(*cmp.Or(s.Replicas, new(int32(1)))), FirstOrdinal: int64(s.FirstOrdinal), Partition: int64(s.partition),
 		IsHelper: metav1.GetControllerOfNoCopy(object) != nil || object.GetAnnotations()["helm.sh/hook"] != "",
 	}

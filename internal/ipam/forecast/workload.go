@@ -31,6 +31,8 @@ type Workload struct {
 	FirstOrdinal int64
 	// Surges is set if an update ends no pod before a further one is ready.
 	Surges bool
+	// Recreates is set for a StatefulSet whose updates delete all its pods, including those that wait.
+	Recreates bool
 	// Partition and Revision are a StatefulSet's number of pods that are not updated, and the revision of its template.
 	Partition int64
 	Revision  string
