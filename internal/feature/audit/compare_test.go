@@ -232,16 +232,16 @@ func breaches() []breach {
 		}},
 		{"an invalid pool", "everything is seen", func(s *stored) { s.Pools[0].Spec.IPs[0] = "all" }},
 		{"an invalid endpoint", "everything is seen", func(s *stored) { s.Endpoints[0].Status.Current.IPs[0].IPv4 = "any" }},
-		{"an address leased twice", "one address, one lessee", func(s *stored) {
+		{"an address leased twice", "an IPBlock is valid", func(s *stored) {
 			s.Blocks[0].Spec.Leases[0].Addresses = []string{"10.6.0.1", "10.6.0.4"}
 		}},
-		{"an address pinned twice", "one address, one lessee", func(s *stored) {
+		{"an address pinned twice", "an IPBlock is valid", func(s *stored) {
 			s.Blocks[0].Spec.Pins = append(s.Blocks[0].Spec.Pins, v1alpha1.Pin{Address: "10.6.0.1", Pod: "ns/web-1", Interface: "eth0"})
 		}},
-		{"a lease outside of its block", "one address, one lessee", func(s *stored) {
+		{"a lease outside of its block", "an IPBlock is valid", func(s *stored) {
 			s.Blocks[0].Spec.Leases[0].Addresses = []string{"10.6.0.1", "10.6.0.17"}
 		}},
-		{"a block that is not what its name says", "one address, one lessee", func(s *stored) {
+		{"a block that is not what its name says", "an IPBlock is valid", func(s *stored) {
 			s.Blocks[0].Name = "10.6.0.16-28"
 		}},
 		{"a number beyond the last part", "a node has a part", func(s *stored) { divideAmongNodes(s, "0", "2") }},
@@ -263,13 +263,13 @@ func breaches() []breach {
 		{"an assignment that no pod has", "an assigned address is a pod's", func(s *stored) {
 			s.Nodes[1].Journal = append(s.Nodes[1].Journal, entry("gone", "pod-g", "10.6.0.4", lessee.Assigned))
 		}},
-		{"a journal that speaks of an unleased address", "a journal speaks of leased addresses", func(s *stored) {
+		{"a journal that speaks of an unleased address", "an agent uses only its own addresses", func(s *stored) {
 			s.Blocks[0].Spec.Leases = s.Blocks[0].Spec.Leases[:1]
 		}},
-		{"a journal that speaks of another's address", "a journal speaks of leased addresses", func(s *stored) {
+		{"a journal that speaks of another's address", "an agent uses only its own addresses", func(s *stored) {
 			s.Blocks[0].Spec.Leases[0].Addresses, s.Blocks[0].Spec.Leases[1].Addresses = s.Blocks[0].Spec.Leases[1].Addresses, s.Blocks[0].Spec.Leases[0].Addresses
 		}},
-		{"a lease of a node that is gone", "a lessee exists", func(s *stored) {
+		{"a lease of a node that is gone", "an address's node exists", func(s *stored) {
 			s.Blocks[0].Spec.Leases = append(s.Blocks[0].Spec.Leases, v1alpha1.Lease{Node: "a", NodeUID: "node-a-before", Addresses: []string{"10.6.0.9"}})
 		}},
 		{"a pod whose status lags", "a pod's status tells its address", func(s *stored) { s.Pods[0].Status.PodIPs[0].IP = "10.6.0.9" }},
@@ -289,12 +289,12 @@ func breaches() []breach {
 		{"an endpoint below the first ordinal", "an endpoint has an owner", func(s *stored) { s.StatefulSets[0].Spec.Ordinals = &appsv1.StatefulSetOrdinals{Start: 5} }},
 		{"an endpoint of a StatefulSet that is gone", "an endpoint has an owner", func(s *stored) { s.StatefulSets = s.StatefulSets[:0] }},
 		{"an endpoint that outlives its pod though nothing sticks", "an endpoint has an owner", func(s *stored) { s.Sticky = false }},
-		{"a StatefulSet pod without pin", "a StatefulSet pod's address is pinned", func(s *stored) { s.Blocks[0].Spec.Pins = s.Blocks[0].Spec.Pins[1:] }},
-		{"a StatefulSet pod with another's pin", "a StatefulSet pod's address is pinned", func(s *stored) { s.Blocks[0].Spec.Pins[0].Pod = "ns/web-1" }},
-		{"a pin without endpoint", "a pin has an endpoint", func(s *stored) { s.Endpoints = s.Endpoints[1:] }},
-		{"a pin that its endpoint does not name", "a pin has an endpoint", func(s *stored) { s.Blocks[0].Spec.Pins[1].Address = "10.6.0.4" }},
-		{"a pin above the replica count", "a pin has an owner", func(s *stored) { *s.StatefulSets[0].Spec.Replicas = 1 }},
-		{"a pin that stays marked", "a pin has an owner", func(s *stored) { s.Blocks[0].Spec.Pins[0].Releasing = true }},
+		{"a StatefulSet pod without pin", "a StatefulSet pod's address is kept", func(s *stored) { s.Blocks[0].Spec.Pins = s.Blocks[0].Spec.Pins[1:] }},
+		{"a StatefulSet pod with another's pin", "a StatefulSet pod's address is kept", func(s *stored) { s.Blocks[0].Spec.Pins[0].Pod = "ns/web-1" }},
+		{"a pin without endpoint", "a kept address has an endpoint", func(s *stored) { s.Endpoints = s.Endpoints[1:] }},
+		{"a pin that its endpoint does not name", "a kept address has an endpoint", func(s *stored) { s.Blocks[0].Spec.Pins[1].Address = "10.6.0.4" }},
+		{"a pin above the replica count", "a kept address has an owner", func(s *stored) { *s.StatefulSets[0].Spec.Replicas = 1 }},
+		{"a pin that stays marked", "a kept address has an owner", func(s *stored) { s.Blocks[0].Spec.Pins[0].Releasing = true }},
 		{"a status that lists too much", "a pool's status tells its use", func(s *stored) {
 			s.Allocated[netip.MustParseAddr("10.6.0.9")] = v2beta1.Allocation{Pod: "ns/gone", PodUID: "pod-g"}
 			*s.Pools[0].Status.AllocatedIPCount = 4

@@ -24,11 +24,11 @@ func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 					continue
 				}
 				if i < 0 {
-					report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
+					report("%s has %s on %s, and the agent of %s has no record of it", ns.displayName(), addr, a.Interface, n.Name)
 				} else if e := &n.Journal[i]; e.State != lessee.Assigned {
-					report("%s has %s on %s, and the journal of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
+					report("%s has %s on %s, and the agent of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
 				} else if e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || entryNamesDifferentSandbox(e, ns) {
-					report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
+					report("%s has %s on %s (pod %s, sandbox %s), and the agent of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
 						ns.displayName(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
 				}
 			}
@@ -60,7 +60,7 @@ func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
 	for _, n := range v.Hosts {
 		for e := range n.assignedJournalEntries {
 			if !n.podHasAssignedAddress(e) {
-				report("the journal of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
+				report("the agent of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
 			}
 		}
 	}
@@ -91,7 +91,7 @@ func checkJournalAddressesAreLeased(v *indexedSnapshot, report reportViolationFu
 				continue // The address has followed its StatefulSet pod or virtual machine to another node.
 			}
 			if lessee, _ := v.BlockOf(e.Addr).LesseeOf(e.Addr); lessee.UID != n.UID {
-				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.describeLessee(lessee.UID))
+				report("the agent of %s says that %s is %s, and its IPBlock gives it to %s", n.Name, e.Addr, e.State, v.describeLessee(lessee.UID))
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func checkLeasingNodesExist(v *indexedSnapshot, report reportViolationFunc) {
 	for _, b := range v.Blocks {
 		for _, l := range b.Leases {
 			if n := v.hosts[l.Node.UID]; n == nil || n.Name != l.Node.Name {
-				report("block %s leases %d addresses to %s (UID %s), and there is no such node", lease.Name(b.Prefix()), l.Addrs.Len(), l.Node.Name, l.Node.UID)
+				report("IPBlock %s gives %d addresses to %s (UID %s), and there is no such node", lease.Name(b.Prefix()), l.Addrs.Len(), l.Node.Name, l.Node.UID)
 			}
 		}
 	}

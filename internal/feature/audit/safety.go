@@ -35,7 +35,7 @@ func checkAllRecordsReadable(v *indexedSnapshot, report reportViolationFunc) {
 			report("node %s: its network namespaces were not seen", n.Name)
 		}
 		if n.Journal == nil {
-			report("node %s: its journal was not seen", n.Name)
+			report("node %s: its agent's records were not seen", n.Name)
 		}
 		for _, ns := range n.Namespaces {
 			addressesSeen := ns.FromStatus || len(ns.Addresses) > 0
@@ -119,7 +119,7 @@ func checkNoHostAnswersForAPod(v *indexedSnapshot, report reportViolationFunc) {
 // checkBlocksAreValid reports a block that leases or pins an address twice, or has one that lies outside.
 func checkBlocksAreValid(v *indexedSnapshot, report reportViolationFunc) {
 	for name, b := range v.InvalidBlocks {
-		report("block %s is invalid: %v", name, b.Err)
+		report("IPBlock %s is invalid: %v", name, b.Err)
 	}
 }
 
@@ -137,7 +137,7 @@ func checkOneAssignmentPerAddress(v *indexedSnapshot, report reportViolationFunc
 	for addr, nodes := range on {
 		if len(nodes) > 1 {
 			slices.Sort(nodes)
-			report("%s is assigned in the journals of %q", addr, nodes)
+			report("%s is assigned by the agents of %q", addr, nodes)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func TestOnlyLastingViolationsAreConfirmed(t *testing.T) {
 			return s.snapshot()
 		}
 		found := FindPersistentViolations(t.Context(), 3, time.Second, take)
-		if taken != 3 || len(found) != 1 || found[0].Rule != "a pin has an owner" {
+		if taken != 3 || len(found) != 1 || found[0].Rule != "a kept address has an owner" {
 			t.Errorf("after %d snapshots found %v", taken, found)
 		}
 	})

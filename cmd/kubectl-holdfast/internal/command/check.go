@@ -20,8 +20,9 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Compare all records of the addresses of a cluster",
-		Long: "Compare what blocks, the journals of agents, endpoints, pods and the status of pools say about each address.\n" +
-			"Name everyone who shares an address, also pods from before Holdfast, routers and nodes.\n" +
+		Long: "Compare what the agents, IPBlocks, SpiderEndpoints, pods and the status of pools say about each address.\n" +
+			"Name everyone who shares an address, also pods from before Holdfast, routers and nodes. Another host is named once\n" +
+			"the nodes' regular probes have found it, which can take a minute.\n" +
 			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
 			"For subnets, check that pools lie in them, and that applications and automatic pools have each other.\n" +
 			"For networks, check that the pools which they name exist.\n" +
@@ -81,7 +82,7 @@ func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Du
 		for _, n := range taken.Hosts {
 			assigned += len(n.Journal)
 		}
-		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
+		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
 		result.Notes, result.isPartial = append(taken.Unchecked, taken.Notes...), len(taken.Unchecked) > 0
 		if taken.Subnets != nil && len(taken.Subnets.Subnets) > 0 {
 			result.summary += fmt.Sprintf(", and %d subnets", len(taken.Subnets.Subnets))

@@ -25,7 +25,7 @@ func (s *cliSession) newBugReportCommand(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report",
 		Short: "Write all records of the addresses into one file, for a bug report",
-		Long: "Write the objects of Holdfast and its networks, the journals and metrics of its agents, the logs of agents, controller\n" +
+		Long: "Write the objects of Holdfast and its networks, the records and metrics of its agents, the logs of agents, controller\n" +
 			"and Multus, the nodes' CNI files, links and routes, and the results of status and check into one new ZIP file.\n\n" +
 			"It takes only what is known to be safe: names, addresses, known keys of labels, annotations and CNI files, and the\n" +
 			"texts that Holdfast has written. Commands and variables of pods stay out, and so do the messages of other programs,\n" +
@@ -90,7 +90,7 @@ func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string,
 		return err
 	}
 	found := auditCluster(ctx, r, bugReportAuditDuration, step) // The report has the objects of its first reading.
-	step("Collecting objects, journals and logs")
+	step("Collecting objects, records and logs")
 	missing, err = r.CollectBugReport(ctx, add)
 	text, errJSON := json.MarshalIndent(found, "", "  ")
 	if err = errors.Join(err, errJSON, add("check.json", text), add("version.txt", []byte("kubectl-holdfast "+version+"\n"))); err != nil {

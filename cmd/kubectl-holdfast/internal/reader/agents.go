@@ -100,7 +100,7 @@ func (r *Reader) forEachAgent(ctx context.Context, agents []*corev1.Pod, ask fun
 
 func (r *Reader) fetchJournal(ctx context.Context, agent *corev1.Pod) ([]view.JournalEntry, error) {
 	entries := []view.JournalEntry{}
-	err := r.askAgent(ctx, agent, AgentContainer, "journal", &entries, withSocket(agent, "journal", "--output", "json")...)
+	err := r.askAgent(ctx, agent, AgentContainer, "list of its addresses", &entries, withSocket(agent, "journal", "--output", "json")...)
 	for i := range entries {
 		entries[i].NamePhase() // The agent may be of the last release.
 	}
@@ -147,7 +147,7 @@ func (r *Reader) runBesideAgent(ctx context.Context, agent *corev1.Pod, containe
 	case err == nil:
 		return out, nil
 	case apierrors.IsForbidden(err):
-		return nil, &forbiddenError{fmt.Sprintf("the journals of agents (it takes the right to exec into pods of %s)", agent.Namespace)}
+		return nil, &forbiddenError{fmt.Sprintf("the records of agents (it takes the right to exec into pods of %s)", agent.Namespace)}
 	case isSilent:
 		return nil, fmt.Errorf("the agent of node %s %w within %s, which --request-timeout extends", node, errAgentTimeout, r.agentTimeout())
 	}
