@@ -64,8 +64,10 @@ func TestTeamServesItselfWithTheRolesOfTheChart(t *testing.T) {
 	}
 	c.says("show -A", 0, "vault")
 	c.says("show networks", 0, "kube-system/lan macvlan")
-	c.says("show pool/shared", 0, web+" shared assigned shop/web", teller+" shared assigned bank/teller", own+" shared kept shop/db-0",
-		"the name bank/db-0, whose pod you may not read")
+	if printed := c.says("show pool/shared", 0, web+" shared assigned shop/web", teller+" shared assigned bank/teller", own+" shared kept shop/db-0"); strings.Contains(printed, "note:") {
+		t.Errorf("the chart's roles cause a note: %s", printed)
+	}
+	c.says("show "+theirs, 0, theirs+" shared unknown bank/db-0", "the name bank/db-0, whose pod you may not read")
 	free := c.ok("free", "shared", "--count=64", "-o", "name")
 	why := func(network, addr string, wantCode int, says string) {
 		t.Helper()
@@ -82,13 +84,13 @@ func TestTeamServesItselfWithTheRolesOfTheChart(t *testing.T) {
 	why("bank/secret", free[len(free)-1], 1, "for pods of namespace bank only")
 
 	t.Log("it is advised only what it may do")
-	if printed := c.says("show "+own, 0, "give you the role holdfast-releaser"); strings.Contains(printed, "kubectl delete") {
+	if printed := c.says("show "+own, 0, "give you the role holdfast-releaser"); strings.Contains(printed, "kubectl holdfast release") {
 		t.Error(printed)
 	}
 	c.says("release "+own, 1, "ask an administrator for the role holdfast-releaser")
 	c.must(c.kubectl("create", "rolebinding", "releasers", "--clusterrole=holdfast-releaser", "--user=dev"))
 	c.become("dev")
-	c.says("show "+own, 0, "kubectl delete se db-0 -n shop")
+	c.says("show "+own, 0, "kubectl holdfast release "+own+" releases it")
 
 	t.Log("it releases its own retained address, and no other")
 	c.says("release "+theirs, 1, "it belongs to namespace bank")

@@ -53,6 +53,16 @@ func TestFreeNamesUsableAddressesAndTheNodesThatHoldOthers(t *testing.T) {
 	}
 }
 
+func TestShowOfAPoolListsFreeAddressesInAPipe(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "counted")
+	c.pool("counted", v2beta1.IPPoolSpec{Subnet: "10.63.0.0/16", IPs: v2beta1.Ranges{"10.63.9.1-10.63.9.9"}})
+	const rest = "|counted|free|<none>|<none>|<none>|<none>|<none>"
+	if got := c.ok("show", "pool/counted", "--count=2")[1:]; !slices.Equal(got, []string{"10.63.9.1" + rest, "10.63.9.2" + rest}) {
+		t.Errorf("show says %q", got)
+	}
+}
+
 func TestGatewayOfAnotherPoolIsNotFree(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "routers")

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -44,6 +45,37 @@ func TestCommandsKnowANamedAddressWithoutAPod(t *testing.T) {
 		if code, out, errOut := c.run(strings.Fields(test.command)...); code != test.code || !strings.Contains(out+errOut, test.want) {
 			t.Errorf("%s ends with %d, want %d and %q:\n%s%s", test.command, code, test.code, test.want, out, errOut)
 		}
+	}
+}
+
+func TestShowListsAStatefulSetByOrdinal(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "ordered")
+	a := c.node("ordered-a")
+	var list []string
+	for n := range 12 {
+		list = append(list, fmt.Sprintf("10.158.213.%d", 20-n))
+	}
+	annotations := namesPool("ordered") + ", holdfast.dev/addresses: '" + strings.Join(list, ", ") + "'"
+	c.apply(poolDocument("ordered", 213, 1, 20, "") + "\n" + withSpec(kindDocument("StatefulSet", annotations), "replicas: 11"))
+	c.awaitRow(list[11] + ",")
+	a.startReplica("app", 10, "eth0", "ordered")
+	a.startReplica("app", 2, "eth0", "ordered")
+	rows := c.ok("show", "statefulset/app")[1:]
+	if len(rows) != 12 || !strings.Contains(rows[0], "/app-2|") || !strings.Contains(rows[1], "/app-10|") {
+		t.Errorf("show says\n%s", strings.Join(rows, "\n"))
+	}
+}
+
+func TestWhyDoesNotSayThatAPodWithoutNetworkHasItsAddress(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "conflicted")
+	a := c.node("conflicted-a")
+	c.apply(poolDocument("conflicted", 214, 1, 2, "") + "\n" + kindDocument("StatefulSet", namesPool("conflicted")+", holdfast.dev/addresses: 10.158.214.2"))
+	c.says("why sts/app", 0, "can get 10.158.214.2 on eth0, unless another host is using it")
+	c.failed(a.startReplica("app", 0, "eth0", "conflicted"), 0, "spiderpool IP allocation error: IP conflict")
+	if printed := c.says("why conflicted/app-0 -n default", 1, "conflicted/app-0 waits for 10.158.214.2 on eth0"); strings.Contains(printed, "has its address") {
+		t.Error(printed)
 	}
 }
 

@@ -72,7 +72,7 @@ func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 
 // poolUsageOutput has a row for each state of a pool's addresses.
 func poolUsageOutput(r inventory.PoolUsage) commandOutput {
-	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE", tone: toneOfState}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
+	a := commandOutput{kind: "PoolRoom", items: "uses", fields: r, columns: []tableColumn{{name: "STATE", tone: toneOfState}, {name: "COUNT"}, {name: "NODE"}, {name: "FIRST ADDRESSES"}}}
 	a.names = formatAddresses(r.Free)
 	for _, u := range r.Uses {
 		addrs := ""
@@ -185,11 +185,14 @@ func toneOfState(word string) terminal.Tone {
 	return 0
 }
 
-// showPool answers `kubectl holdfast show pool/NAME`. Scripts get only the table of addresses.
+// showPool answers `kubectl holdfast show pool/NAME`. Scripts get only the table of addresses, which ends with count free ones.
 func (s *cliSession) showPool(ctx context.Context, r *reader.Reader, name string, count int) error {
 	found, pool, err := r.RecordsOfPool(ctx, name, reader.Everything)
 	if err != nil {
 		return err
+	}
+	if count > 0 {
+		found.Addresses = append(found.Addresses, found.UsageOfPool(pool, count).Free...)
 	}
 	if !s.fitsTerminal() {
 		return s.printAddresses(found, nil)
@@ -202,7 +205,7 @@ func (s *cliSession) showPool(ctx context.Context, r *reader.Reader, name string
 	fmt.Fprintln(s.out)
 	s.printMap(found, pool)
 	fmt.Fprintln(s.out)
-	s.printUsage(found.UsageOfPool(pool, max(count, 3)), pool.Waiting())
+	s.printUsage(found.UsageOfPool(pool, 3), pool.Waiting())
 	if pool.Parts != nil {
 		parts, faults, err := r.ListPerNodePoolParts(ctx, []string{name}, count)
 		if found.Warnings = append(found.Warnings, faults...); err != nil {

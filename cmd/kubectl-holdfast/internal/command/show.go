@@ -44,7 +44,7 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
   kubectl holdfast show pod/web-0 -n shop
   # Which application has which range of a subnet?
   kubectl holdfast show subnet/lan
-  # What a node holds for its next pods, in use and in cool-down, as JSON
+  # A node's assigned and spare addresses, as JSON
   kubectl holdfast show node/worker-1 -o json`,
 		Args:              requireArgs(0, 1, "10.6.168.101"),
 		ValidArgsFunction: onlyFirst(s.completeSubject(append(workloadKinds(), pods, machines, pools, subnets, nodes), []string{pods, pools, subnets, nodes})),
@@ -62,7 +62,7 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 			return s.showOverview(cmd.Context(), r)
 		},
 	}
-	cmd.Flags().IntVar(&count, "count", 0, "show so many free addresses of a pool, and so many of its parts, whether a node has them or not")
+	cmd.Flags().IntVar(&count, "count", 0, "also list so many free addresses of a pool, and so many of its parts, whether a node has them or not")
 	s.addOutputFlags(cmd)
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces, or show the pools of all")
 	cmd.Flags().BoolVar(&withHistory, "history", true, "ask every agent for the last holders of an address")
@@ -174,6 +174,7 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 		return nil, err
 	}
 	switch a := records.DescribeAddresses(records.Addresses...)[0]; {
+	case records.IsHidden(a.Namespace): // Its owner is known.
 	case a.State == inventory.StateUnknown && !slices.Contains(records.SilentNodes, a.Node) && len(records.Warnings) > 0:
 		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Warnings, "; "))
 	case a.State == inventory.Free && len(a.Pools) == 0 && records.Pools != nil:

@@ -16,7 +16,7 @@ import (
 func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 	files, warningsAsErrors := manifest.Sources{Stdin: s.in}, false
 	cmd := &cobra.Command{
-		Use:   "why POD | KIND/NAME | -f FILE",
+		Use:   "why [NAMESPACE/]POD | KIND/NAME | -f FILE",
 		Short: "Show which pools a pod may use, in order, and why not others",
 		Long: "Show for each interface of a pod the candidate pools, in the order in which they are tried, which are\n" +
 			"refused and for what reason, and why the pod has the address that it has. For a pod or workload that names\n" +
@@ -61,14 +61,17 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 func (s *cliSession) explainArgument(ctx context.Context, text string) error {
 	word, name, hasKind := strings.Cut(text, "/")
 	workload, isWorkload := manifest.FindWorkloadKind(word)
-	if !hasKind {
-		name, isWorkload = word, false
-	} else if !isWorkload && canonicalKind(word) != pods {
-		return fmt.Errorf("%q is no pod and no workload: type for example pod/web-0 or sts/web", text)
-	}
 	namespace, err := s.selectedNamespace()
-	if err != nil {
+	switch kind := canonicalKind(word); {
+	case err != nil:
 		return err
+	case !hasKind:
+		name, isWorkload = word, false
+	case isWorkload, kind == pods:
+	case kind == "" && word != "": // The answers name a pod in this form.
+		namespace = word
+	default:
+		return fmt.Errorf("%q is no pod and no workload: type for example pod/web-0 or sts/web", text)
 	}
 	r, err := s.newClusterReader()
 	if err != nil {

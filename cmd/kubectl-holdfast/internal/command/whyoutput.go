@@ -47,7 +47,7 @@ func (e *explanation) printRefusal(out *terminal.Screen) {
 	}
 	out.Wrap("", 2, fmt.Sprintf("%s got no network at its last attempt: %s", e.Refused.Pod, e.Refusal))
 	if !e.RefusedAt.IsZero() {
-		out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. After a cure, it can stay the last one for five minutes.", ageOf(e.RefusedAt)))
+		out.Wrap("  ", 4, fmt.Sprintf("The kubelet's event is %s old. If the cause has changed since, the new one can take five minutes to show.", ageOf(e.RefusedAt)))
 	}
 }
 
@@ -152,6 +152,9 @@ func (e *explanation) printInterface(out *terminal.Screen, i *why.InterfacePoolC
 			order, text = "-", "refused: it "+p.Refused
 		} else if slices.ContainsFunc(i.Has, func(a why.ExplainedAddress) bool { return a.Pool == p.Name }) {
 			text = "has its address"
+			if e.Refused.Text != "" {
+				text = "its address is of this pool"
+			}
 		}
 		if prefix := fmt.Sprintf("  %3s %-*s  %*d free  ", order, nameWidth, p.Name, freeWidth, p.Free); len(prefix) <= out.Width/2 {
 			out.Wrap(prefix, len(prefix), text)
@@ -175,11 +178,15 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 	if len(i.Nodes) > 0 {
 		place += ", on node " + abbreviateList(i.Nodes)
 	}
+	verb := "has"
+	if e.Refused.Text != "" { // The pod has no network.
+		verb = "waits for"
+	}
 	for _, has := range i.Has {
 		if has.Renumbering != "" {
 			has.Because += ". It is " + has.Renumbering
 		}
-		sentences = append(sentences, fmt.Sprintf("%s has %s%s, of pool %s: %s", pod, has.Address, place, orNone(has.Pool), has.Because))
+		sentences = append(sentences, fmt.Sprintf("%s %s %s%s, of pool %s: %s", pod, verb, has.Address, place, orNone(has.Pool), has.Because))
 	}
 	var usable []string
 	for _, p := range i.Pools {
@@ -202,7 +209,7 @@ func (e *explanation) answer(i *why.InterfacePoolChoice) (sentences []string) {
 	case i.Unknown:
 		sentences = append(sentences, fmt.Sprintf("What %s gets%s depends on its pools", pod, place))
 	case len(i.Asks) > 0:
-		sentences = append(sentences, fmt.Sprintf("%s can get %s%s", pod, strings.Trim(fmt.Sprint(i.Asks), "[]"), place))
+		sentences = append(sentences, fmt.Sprintf("%s can get %s%s, unless another host is using it", pod, strings.Trim(fmt.Sprint(i.Asks), "[]"), place))
 	case len(usable) > 0:
 		sentences = append(sentences, fmt.Sprintf("%s can get an address%s, of pool %s", pod, place, abbreviateList(usable)))
 	default:

@@ -191,7 +191,7 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 		a.KeptBy = "node " + a.Node + ", whose agent does not answer"
 	case a.Node != "" && !hasJournal && v.Team != nil && v.fillFromPoolStatus(&a):
 	case a.Node != "":
-		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", for its next pod"
+		a.State = HeldByNode
 	default:
 		a.State = Free
 	}
@@ -270,7 +270,7 @@ func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *view.JournalE
 			a.State, a.KeptBy = UsedByExternalHost, describeExternalHost(e.UsedBy)
 		}
 	case lessee.Yielding:
-		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", which is giving it up"
+		a.State = HeldByNode
 	}
 }
 
@@ -303,9 +303,7 @@ func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 	switch bearer, runs := v.findPodUsingPin(h); {
 	case v.IsHidden(h.Namespace) && h.EndsWithPod():
 		a.State = AssignedToPod
-	case v.IsHidden(h.Namespace):
-		a.State = KeptForOwnersNextPod
-	case v.Pods == nil:
+	case v.IsHidden(h.Namespace), v.Pods == nil: // A pin looks the same whether its pod runs or not.
 		a.State = StateUnknown
 	case runs:
 		a.State, a.Pod = AssignedToPod, bearer
@@ -367,7 +365,10 @@ func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder)
 	}
 	a.Wanted, a.Retained, a.Awaited = verdict == keep.Wanted, verdict == keep.Retained, verdict == keep.Awaited
 	set, ordinal, _ := identity.SplitStatefulSetPodName(h.Name)
-	release := fmt.Sprintf("kubectl delete se %s -n %s releases all its addresses", h.Name, h.Namespace)
+	release := "kubectl holdfast release " + a.Address.String() + " releases it"
+	if a.Wanted { // That command refuses an address which an owner wants.
+		release = fmt.Sprintf("kubectl delete spiderendpoint %s -n %s releases all its addresses", h.Name, h.Namespace)
+	}
 	if v.MayNotRelease.Has(h.Namespace) {
 		release = "an administrator can release it, or give you the role " + ReleaserRole
 	}

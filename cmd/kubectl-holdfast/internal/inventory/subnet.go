@@ -57,7 +57,7 @@ type PoolInSubnet struct {
 func (r *Records) DescribeSubnet(v *subnetview.Cluster, name string, taken []netip.Addr) SubnetDescription {
 	used := map[string]int64{}
 	for _, a := range r.DescribeAddresses(taken...) {
-		if a.State.HasPod() || a.State == KeptForOwnersNextPod {
+		if a.State.HasPod() || a.State == KeptForOwnersNextPod || a.Wanted {
 			for _, pool := range a.Pools {
 				used[pool]++
 			}

@@ -103,7 +103,9 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string)
 	}
 	agents, err := l.AgentPodsByNode(ctx, nodes...)
 	if err != nil {
-		l.addWarning(fmt.Errorf("times and cool-downs are unknown: %w", err))
+		if !isForbidden(err) { // A developer's roles lack this right on purpose, and the table shows the times as unknown.
+			l.addWarning(fmt.Errorf("the age of the addresses is unknown: %w", err))
+		}
 		return
 	}
 	var asked []*corev1.Pod
@@ -112,7 +114,7 @@ func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes []string)
 			asked = append(asked, agents[node])
 		} else {
 			l.found.SilentNodes = append(l.found.SilentNodes, node)
-			l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
+			l.addWarning(fmt.Errorf("node %s has no agent: the age of its addresses is unknown", node))
 		}
 	}
 	l.forEachAgent(ctx, asked, func(ctx context.Context, agent *corev1.Pod) {

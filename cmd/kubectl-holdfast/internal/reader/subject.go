@@ -165,7 +165,8 @@ func (l *addressRecordsLoader) loadAddressesOf(ctx context.Context, pods []*core
 	return l.loadAddressOwners(ctx, Everything)
 }
 
-// sortByPodAndInterface gives each address a place that does not depend on the order in which it was assigned.
+// sortByPodAndInterface gives each address a place that does not depend on the order in which it was assigned. Addresses
+// without a pod come last, because a StatefulSet starts its pods from the lowest ordinal.
 func (f *AddressRecords) sortByPodAndInterface() {
 	rank := func(ifname string) int { // eth0 is first, and net10 follows net9.
 		if ifname == cluster.FirstInterface {
@@ -175,7 +176,10 @@ func (f *AddressRecords) sortByPodAndInterface() {
 	}
 	described := f.DescribeAddresses(f.Addresses...)
 	slices.SortFunc(described, func(x, y inventory.AddressDescription) int {
-		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Pod, y.Pod),
+		if x.Pod == "" || y.Pod == "" {
+			return cmp.Or(len(y.Pod)-len(x.Pod), x.Address.Compare(y.Address))
+		}
+		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), len(x.Pod)-len(y.Pod), cmp.Compare(x.Pod, y.Pod), // db-10 follows db-9.
 			rank(x.Interface)-rank(y.Interface), cmp.Compare(x.Interface, y.Interface), x.Address.Compare(y.Address))
 	})
 	for i, a := range described {

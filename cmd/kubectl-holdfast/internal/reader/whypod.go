@@ -199,5 +199,8 @@ func describeHolder(a *inventory.AddressDescription) string {
 	case inventory.KeptForOwnersNextPod, inventory.UsedByExternalHost, inventory.UsedByNodeInterface:
 		return a.KeptBy
 	}
+	if a.Wanted { // The user may not read whether its pod runs.
+		return a.KeptBy
+	}
 	return ""
 }
