@@ -118,7 +118,7 @@ func (w unreleasedAddressCounts) String() string {
 	}
 	if len(w.retained) > 0 {
 		total, top := summarizeCounts(w.retained)
-		texts = append(texts, fmt.Sprintf("%d retained without a pod, for %s: delete their SpiderEndpoints to release them", total, top))
+		texts = append(texts, fmt.Sprintf("%d retained without a pod, for %s: kubectl holdfast release ADDRESS releases one", total, top))
 	}
 	if len(w.named) > 0 {
 		total, top := summarizeCounts(w.named)

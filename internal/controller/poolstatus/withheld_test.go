@@ -31,7 +31,7 @@ func TestUsedOutPoolNamesItsHoldersAndARemedy(t *testing.T) {
 		{unreleasedAddressCounts{externalHosts: []string{"A", "B", "C", "D", "E"}}, "A; B; C; 2 more are used by such machines"},
 		{unreleasedAddressCounts{owners: map[string]int{"Cluster shop/pg": 3}, mayBeAbandoned: true},
 			"3 kept by Cluster shop/pg (3): kubectl holdfast renumber --pool moves them to another pool (delete the SpiderEndpoint of a pod that will not return)"},
-		{w, "6 kept by StatefulSet shop/db (5), VirtualMachineInstance shop/vm (1): kubectl holdfast renumber --pool moves them to another pool; 1 retained without a pod, for StatefulSet shop/db (1): delete their SpiderEndpoints to release them; 1 kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)"},
+		{w, "6 kept by StatefulSet shop/db (5), VirtualMachineInstance shop/vm (1): kubectl holdfast renumber --pool moves them to another pool; 1 retained without a pod, for StatefulSet shop/db (1): kubectl holdfast release ADDRESS releases one; 1 kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)"},
 	} {
 		if got := test.withheld.String(); got != test.want {
 			t.Errorf("the message is\n%s\nwant\n%s", got, strings.TrimSpace(test.want))
