@@ -60,6 +60,19 @@ func platformClaims(t *testing.T, c *chart) {
 		hasCNIDirectories(t, r, multus, "/var/snap/microk8s/current/opt/cni/bin", "/var/snap/microk8s")
 		assumesPodNetwork(t, r, "10.1.0.0/16")
 	})
+	claim(t, "no container has two mounts at one path, which the API server refuses", func(t *testing.T) {
+		for _, platform := range []string{"k3s", "k3s-no-flannel", "rke2", "openshift", "microk8s"} {
+			for name, container := range c.render(t, "platform="+platform, thickMultus).containers() {
+				isTaken := map[string]bool{}
+				for _, mount := range container.VolumeMounts {
+					if isTaken[mount.MountPath] {
+						t.Errorf("on %s, %s has two mounts at %s", platform, name, mount.MountPath)
+					}
+					isTaken[mount.MountPath] = true
+				}
+			}
+		}
+	})
 	claim(t, "values have precedence over the platform", func(t *testing.T) {
 		r := c.render(t, "platform=k3s", "global.cniBinHostPath=/opt/own", "coordinator.podCIDRType=calico")
 		hasCNIDirectories(t, r, agent, "/opt/own", k3sConf)

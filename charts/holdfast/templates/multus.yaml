@@ -308,7 +308,9 @@ spec:
               mountPath: /hostroot
               mountPropagation: HostToContainer
             # The daemon looks for these at the paths that they have on the node.
+            {{- if not (has $confRoot $paths.mounts) }}
             - {name: cni-conf, mountPath: {{ $confRoot }}, readOnly: true}
+            {{- end }}
             - {name: multus-conf, mountPath: {{ $ownDir }}, readOnly: true}
             {{- range $i, $path := $paths.mounts }}
             - name: plugins-{{ $i }}
