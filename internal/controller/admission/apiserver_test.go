@@ -389,20 +389,22 @@ func (s *server) usersOnOtherNodes(t *testing.T) {
 	s.lease(t, "10.10.1.0", 0b10)
 	s.endpoint(t, "leased", s.node.Name, "surveyed", "10.10.1.1")
 	s.endpoint(t, "unleased", "elsewhere", "surveyed", "10.10.1.17")
-	countUsers := func(listed string, count int64) int {
+	countUsers := func(listed string) int {
 		pool := &v2beta1.SpiderIPPool{Name: "surveyed", Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.1.1-10.10.1.20"}}}
 		pool.Status = v2beta1.IPPoolStatus{
-			AllocatedIPs: new(fmt.Sprintf(`{%q: {"pod": "default/a"}}`, listed)), AllocatedIPCount: &count,
-			Conditions: []metav1.Condition{{Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue}},
+			AllocatedIPCount: new(int64(1)), Conditions: []metav1.Condition{{Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue}},
+		}
+		if listed != "" {
+			pool.Status.AllocatedIPs = new(fmt.Sprintf(`{%q: {"pod": "default/a"}}`, listed))
 		}
 		return len(apitest.Must[map[netip.Addr]string](t)(admission.PodsUsingPool(t.Context(), s.kinds, pool, nil)))
 	}
-	if usual, lost, incomplete := countUsers("10.10.1.1", 1), countUsers("10.10.9.9", 1), countUsers("10.10.1.1", 2); usual != 1 || lost != 2 || incomplete != 2 {
-		t.Errorf("%d users by the leases, %d with a lost address and %d with an incomplete status, want 1, 2 and 2", usual, lost, incomplete)
+	if usual, lost, unlisted := countUsers("10.10.1.1"), countUsers("10.10.9.9"), countUsers(""); usual != 1 || lost != 2 || unlisted != 1 {
+		t.Errorf("%d users by the leases, %d with a lost address and %d without a list in the status, want 1, 2 and 1", usual, lost, unlisted)
 	}
 	earlier := lease.Holder{Kind: lease.HolderPod, Namespace: "default", Name: "unleased", Interface: "eth0"}
 	s.lease(t, "10.10.1.16", 0, lease.Pin{Addr: netip.MustParseAddr("10.10.1.17"), Identity: earlier.Identity()})
-	if n := countUsers("10.10.1.1", 1); n != 2 {
+	if n := countUsers("10.10.1.1"); n != 2 {
 		t.Errorf("%d users with a pod from before the survey, want 2", n)
 	}
 }

@@ -146,15 +146,15 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 }
 
 // leasesShowAllUsers reports whether each pod of a pool is in a lasting pin, or on a node that leases one of addrs. A pod
-// from before the survey is not, and neither is one whose address the pool has lost, which only the status shows.
+// from before the survey is not, and neither is one whose address the pool has lost, which only the status shows. A large
+// cluster's status has no list. Such a pod is then missing from the warning, which a list of all endpoints would lose whole.
 func leasesShowAllUsers(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, blocks []*ipblock.Object) bool {
-	listed, err := v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
-	isComplete := err == nil && pool.Status.AllocatedIPCount != nil && *pool.Status.AllocatedIPCount == int64(len(listed))
+	listed, _ := v2beta1.DecodeAllocations(pool.Status.AllocatedIPs) // An invalid list shows nothing either.
 	hasLostOne := slices.ContainsFunc(slices.Collect(maps.Keys(listed)), func(addr netip.Addr) bool { return !addrs.Contains(addr) })
 	hasEarlierPod := slices.ContainsFunc(blocks, func(b *ipblock.Object) bool {
 		return slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return p.Holder().EndsWithPod() && addrs.Contains(p.Addr) })
 	})
-	return survey.HasCurrentCondition(pool) && isComplete && !hasLostOne && !hasEarlierPod
+	return survey.HasCurrentCondition(pool) && !hasLostOne && !hasEarlierPod
 }
 
 // isHeldByWorkload reports whether the holder of an address is a pod or a virtual machine, rather than a node
