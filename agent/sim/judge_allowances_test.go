@@ -67,7 +67,7 @@ const (
 	pinnedAfterLostJournal   simException = "pinned-after-lost-journal: exception: lost its journal while a pod from a backup started"
 	claimBrieflyUnpinned     simException = "claim-briefly-unpinned: exception: while it moves the address to its virtual machine"
 	keptWithoutItsNetwork    simException = "kept-without-its-network: exception: keep an address that does not work in its network"
-	leasesHeldDown           simException = "leases-held-down: exception: until the hold-down after its removal has passed"
+	leasesHeldDown           simException = "leases-held-down: exception: until 5 minutes after its removal"
 	podKeepsLostNodesLeases  simException = "pod-keeps-lost-nodes-leases: exception: dates from an earlier Node of the same name"
 	keptByFinishedPod        simException = "kept-by-finished-pod: exception: An automatic pool does not make up for it"
 	releasedLateAfterRestore simException = "released-late-after-restore: exception: a snapshot that was taken while a pod started"

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The manual's table has a row for each state. Where JSON has another word, the row ends with it.
+// The manual's table has a row for each state. Where JSON has another word, a later sentence gives it.
 func TestTablesHaveTheManualsWordForEachState(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/start/concepts.md")
 	if err != nil {
@@ -17,7 +17,7 @@ func TestTablesHaveTheManualsWordForEachState(t *testing.T) {
 	} {
 		row := "(?m)^\\| `" + state.Word() + "` \\|"
 		if state.Word() != string(state) {
-			row += ".* JSON calls this `" + string(state) + "`"
+			row += "(?s:.*) `" + string(state) + "` for `" + state.Word() + "`"
 		}
 		if !regexp.MustCompile(row).Match(page) {
 			t.Errorf("the manual does not explain %q, which JSON calls %q", state.Word(), state)
