@@ -69,7 +69,7 @@ func (m *measurement) work(ctx context.Context, name, until string, before usage
 	if err := phase(); err != nil {
 		return err
 	}
-	m.add(name+": "+until, seconds, time.Since(began).Seconds())
+	m.add(name+": "+until, elapsed, time.Since(began).Seconds())
 	after, err := m.awaitQuiet(ctx, m.leader)
 	m.add(name+": processor time", seconds, after.cpu-before.cpu)
 	m.add(name+": requests", count, float64(after.requests-before.requests))

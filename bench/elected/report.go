@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -21,6 +22,8 @@ type kind int
 
 const (
 	seconds kind = iota
+	// elapsed is the time of a whole phase in seconds, which includes the API server's.
+	elapsed
 	milliseconds
 	mebibytes
 	allocated
@@ -28,13 +31,15 @@ const (
 	// perObject is what one request allocates, which must not depend on the cluster. perCluster may follow its size.
 	perObject
 	perCluster
-	// yardstick is a time of [measurement.measureYardstick].
+	// yardstick is a time of [measurement.measureYardstick]. pagerYardstick is the one for phases that list all pods.
 	yardstick
+	pagerYardstick
 )
 
 func (k kind) unit() unit {
 	return [...]unit{
-		seconds: {" in s", 1, 0.2}, milliseconds: {" in ms", 0, 5}, yardstick: {" in s", 1, 0.2},
+		seconds: {" in s", 1, 0.2}, elapsed: {" in s", 1, 0.2}, milliseconds: {" in ms", 0, 5},
+		yardstick: {" in s", 1, 0.2}, pagerYardstick: {" in s", 1, 0.2},
 		mebibytes: {" in MiB", 0, 1}, allocated: {" in MiB", 0, 10}, count: {"", 0, 10},
 		perObject: {" in KiB", 0, 100}, perCluster: {" in KiB", 0, 100},
 	}[k]
@@ -70,7 +75,7 @@ func (f *figures) shareListings(first, listings int) {
 // sharePace notes the pace of the phase that has added the figures from the index first on.
 func (f *figures) sharePace(first int, pace time.Duration) {
 	for i := first; i < len(f.all); i++ {
-		if k := f.all[i].kind; k == seconds || k == milliseconds || k == yardstick {
+		if slices.Contains([]kind{seconds, elapsed, milliseconds, yardstick, pagerYardstick}, f.all[i].kind) {
 			f.all[i].pace = pace
 		}
 	}
@@ -130,19 +135,26 @@ const (
 )
 
 // judge returns an error for each figure that grows faster than the cluster. A time may grow as fast as the yardstick.
+// The API server walks all remaining objects for each page, so a phase that lists all pods may last as the pager does.
 func (r report) judge() (err error) {
 	for i := 1; i < len(r); i++ {
 		small, large := r[i-1], r[i]
 		ofCluster := float64(large.pods) / float64(small.pods)
-		ofTimes := ofCluster
+		ofTimes, ofPager := ofCluster, ofCluster
 		for j, f := range large.all { // The yardstick comes first.
 			growth, allowed := small.all[j].growthTo(f), ofCluster*tolerance
-			if f.kind == yardstick {
+			switch {
+			case f.kind == yardstick:
 				ofTimes = max(ofTimes, growth)
 				continue
-			} else if f.kind == seconds || f.kind == milliseconds {
+			case f.kind == pagerYardstick:
+				ofPager = growth
+				continue
+			case f.kind == elapsed && f.listings > 0:
+				allowed = max(ofTimes, ofPager) * timeTolerance
+			case f.kind == seconds, f.kind == elapsed, f.kind == milliseconds:
 				allowed = ofTimes * timeTolerance
-			} else if f.kind == perObject {
+			case f.kind == perObject:
 				allowed = objectTolerance
 			}
 			if growth > allowed {

@@ -40,6 +40,22 @@ func TestOnlyTimesMayGrowAsFastAsTheYardstick(t *testing.T) {
 	}
 }
 
+func TestOnlyAPhaseThatListsAllPodsMayLastAsThePagerDoes(t *testing.T) {
+	passes := func(k kind, listings int) bool {
+		size := func(pods int, value float64) figures {
+			f := figures{pods: pods}
+			f.add("pager", pagerYardstick, value)
+			f.add("figure", k, value)
+			f.shareListings(1, listings)
+			return f
+		}
+		return report{size(1500, 100), size(15_000, 2000)}.judge() == nil
+	}
+	if listing, other, processor := passes(elapsed, 1), passes(elapsed, 0), passes(seconds, 1); !listing || other || processor {
+		t.Errorf("20 times as much passes: %t with a listing, %t without, and %t for processor time", listing, other, processor)
+	}
+}
+
 func TestTimeIsJudgedAtThePaceOfItsOwnPhase(t *testing.T) {
 	judge := func(k kind, pace time.Duration) error {
 		small, large := figures{pods: 1500}, figures{pods: 15_000}

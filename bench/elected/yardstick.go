@@ -12,10 +12,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/pager"
 
 	"github.com/holdfast-ipam/holdfast/bench/process"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -40,7 +42,17 @@ func (m *measurement) measureYardstick(ctx context.Context) error {
 	m.add("yardstick: until plain informers have read the cluster", yardstick, time.Since(began).Seconds())
 	after, failed := process.CPUSeconds(self)
 	m.add("yardstick: processor time", yardstick, after-before)
-	return errors.Join(err, failed)
+	began = time.Now()
+	err = errors.Join(err, failed, listInPages(ctx, m.Kube.CoreV1().Pods("")), listInPages(ctx, m.Kinds.Endpoints("")))
+	m.add("yardstick: until a plain pager has listed pods and endpoints", pagerYardstick, time.Since(began).Seconds())
+	return err
+}
+
+// listInPages reads all objects of a kind in pages, as a survey does, and drops them. Its time is mostly the API server's.
+func listInPages[L runtime.Object](ctx context.Context, client watch.Client[L]) error {
+	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return client.List(ctx, o) })
+	pages.PageSize, pages.PageBufferSize = kube.ListPageSize, 0
+	return pages.EachListItem(ctx, metav1.ListOptions{}, func(runtime.Object) error { return nil })
 }
 
 func (l *lab) readWithPlainInformers(ctx context.Context) error {
