@@ -182,6 +182,32 @@ func TestIdentityGetsAnotherAddressForOneThatItHasNeverRunWith(t *testing.T) {
 	}
 }
 
+// The collector clears the mark of a pin whose identity is still wanted, because an earlier collector may have left it.
+func TestIdentityGetsAnotherAddressThoughTheCollectorClearsTheMark(t *testing.T) {
+	history(t, func(w *world) {
+		a, p := w.node("a"), pool("p", 0, "10.0.0.1-10.0.0.2")
+		s := a.add(w.member("web-0", a), p)
+		if !a.setAside(s, s.addrs[0]) {
+			w.Fatal("the address was not set aside")
+		}
+		isCleared := false
+		w.fault = func(leasetest.Call) leasetest.Fault {
+			fault := w.fault
+			w.fault = nil
+			if pin, _ := w.pinAt(s.addrs[0]); pin.Releasing {
+				w.change(pin.Addr, func(b *lease.Block) error { return b.Unmark(pin.Addr, pin.Identity) })
+				isCleared, fault = true, nil
+			}
+			w.fault = fault
+			return leasetest.Fault{}
+		}
+		w.wantAddrs(a.add(s.pod, p).addrs, []netip.Addr{addr("10.0.0.2")})
+		if !isCleared {
+			w.Error("the pin was never marked")
+		}
+	})
+}
+
 func TestAddressThatAPodNeedsIsNotSetAside(t *testing.T) {
 	p := pool("p", 0, "10.0.0.1-10.0.0.2")
 	named := func(n *node, of pod) sandbox {

@@ -326,7 +326,10 @@ func (l *Lessee) withdrawPin(ctx context.Context, addr netip.Addr, id lease.Iden
 			if !b.IsPinnedTo(addr, id) {
 				return nil // Another update has removed the pin.
 			}
-			return step(b, addr, id)
+			if err := step(b, addr, id); err != nil { // The collector has cleared the mark, so the caller decides again.
+				return fmt.Errorf("%w: %w", lease.ErrConflict, err)
+			}
+			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("withdraw the pin of %s: %w", addr, err)
