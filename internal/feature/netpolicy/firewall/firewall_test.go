@@ -89,7 +89,7 @@ func TestEgressIsTheSameOnEveryWay(t *testing.T) {
 
 		// The node could not tell whose this address is.
 		stranger := l.addr(onLAN, 99)
-		client.Run(l.T, "sh", "-ec", fmt.Sprintf("ip address add %s dev lo; ip route replace %s dev veth0 src %[1]s", stranger, here.addr))
+		client.Run(l.T, "sh", "-ec", fmt.Sprintf("ip address add %s dev lo nodad; ip route replace %s dev veth0 src %[1]s", stranger, here.addr))
 		here.host.Run(l.T, "ip", "route", "add", stranger.String(), "dev", "veth10")
 		here.host.Run(l.T, "ip", "neigh", "add", stranger.String(), "dev", "veth10", "lladdr", "02:00:00:00:00:01")
 		l.expect(false, client, here.addr, web)
