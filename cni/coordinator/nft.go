@@ -88,30 +88,9 @@ func (c *nftConn) addElements(set *nftables.Set, addrs []netip.Addr) error {
 	return c.SetAddElements(set, toSetElements(addrs))
 }
 
-// hasElement reports whether a set contains an address. The library can only list a whole set, at a cost that grows
-// with the node's pods.
+// hasElement reports whether a set contains an address, at a cost that does not grow with the node's pods.
 func (c *nftConn) hasElement(set *nftables.Set, addr netip.Addr) (bool, error) {
-	encoder := netlink.NewAttributeEncoder()
-	encoder.String(unix.NFTA_SET_ELEM_LIST_TABLE, set.Table.Name)
-	encoder.String(unix.NFTA_SET_ELEM_LIST_SET, set.Name)
-	encoder.Nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, func(list *netlink.AttributeEncoder) error {
-		list.Nested(unix.NFTA_LIST_ELEM, func(element *netlink.AttributeEncoder) error {
-			element.Nested(unix.NFTA_SET_ELEM_KEY, func(key *netlink.AttributeEncoder) error {
-				key.Bytes(unix.NFTA_DATA_VALUE, addr.AsSlice())
-				return nil
-			})
-			return nil
-		})
-		return nil
-	})
-	attributes, err := encoder.Encode()
-	if err != nil {
-		return false, err
-	}
-	_, err = c.socket.Execute(netlink.Message{
-		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETSETELEM, Flags: netlink.Request},
-		Data:   append([]byte{byte(set.Table.Family), unix.NFNETLINK_V0, 0, 0}, attributes...),
-	})
+	_, err := c.FindSetElements(set, toSetElements([]netip.Addr{addr}))
 	if errors.Is(err, unix.ENOENT) {
 		return false, nil
 	}
@@ -120,12 +99,7 @@ func (c *nftConn) hasElement(set *nftables.Set, addr netip.Addr) (bool, error) {
 
 // listElements returns the sorted addresses in a set, or nil if the set does not exist.
 func (c *nftConn) listElements(set *nftables.Set) ([]netip.Addr, error) {
-	// The set is fetched first, because the error of GetSetElements does not wrap its cause.
-	var elements []nftables.SetElement
-	_, err := c.GetSetByName(set.Table, set.Name)
-	if err == nil {
-		elements, err = c.GetSetElements(set)
-	}
+	elements, err := c.GetSetElements(set)
 	if isMissingInNftables(err) {
 		return nil, nil
 	}

@@ -1,9 +1,12 @@
 package firewall
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/google/nftables"
 	"go4.org/netipx"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/internal/feature/netpolicy/rules"
+	"github.com/holdfast-ipam/holdfast/internal/testing/apitest"
 )
 
 type (
@@ -192,20 +196,26 @@ func TestLargeTablesAreUpdatedInPlace(t *testing.T) {
 			s.policies[id] = allows(rules.Ingress, rules.Rule{Sets: []string{name}, Ports: onlyWeb()})
 		}
 		is := s.nodeTable()
-		var elements []nftables.SetElement
-		err := inNamespace(namespace.Path, func(k *kernel) (err error) {
+		err := inNamespace(namespace.Path, func(k *kernel) error {
 			k.AddTable(k.table)
-			if err = k.update(was, is); err == nil {
-				elements, err = k.GetSetElements(k.set("ingress.4", is.sets["ingress.4"]))
+			if err := k.update(was, is); err != nil {
+				return err
 			}
-			return err
+			// A dump repeats and omits elements while the kernel resizes the set.
+			return apitest.Await(t.Context(), 10*time.Second, "the node has the addresses", func(context.Context) error {
+				elements, err := k.GetSetElements(k.set("ingress.4", is.sets["ingress.4"]))
+				addrs := map[string]bool{}
+				for _, e := range elements {
+					addrs[string(e.Key)] = int(e.Key[3])%2 == round%2
+				}
+				if len(addrs) != 50*namespaces || !addrs[string([]byte{10, 0, 7, byte(round % 2)})] {
+					return errors.Join(err, fmt.Errorf("it has %d, want %d", len(addrs), 50*namespaces))
+				}
+				return nil
+			})
 		})
-		addrs := map[string]bool{} // A dump repeats elements if the set is resized meanwhile.
-		for _, e := range elements {
-			addrs[string(e.Key)] = int(e.Key[3])%2 == round%2
-		}
-		if was = is; err != nil || len(addrs) != 50*namespaces || !addrs[string([]byte{10, 0, 7, byte(round % 2)})] {
-			t.Fatalf("in round %d, the node has %d addresses, want %d: %.300v", round, len(addrs), 50*namespaces, err)
+		if was = is; err != nil {
+			t.Fatalf("round %d: %.300v", round, err)
 		}
 	}
 }

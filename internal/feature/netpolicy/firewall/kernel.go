@@ -21,7 +21,7 @@ const (
 	TableName = "holdfast-policies"
 	// socketBytes is the room for one transaction and its acknowledgements. The kernel allocates only what is used.
 	socketBytes = 256 << 20
-	// elementsPerMessage keeps a list of elements within the 64 KiB of a netlink attribute.
+	// elementsPerMessage is even, so that both ends of a range are in one message, and fits the 64 KiB of an attribute.
 	elementsPerMessage = 512
 )
 
@@ -29,8 +29,6 @@ const (
 type kernel struct {
 	*nftables.Conn
 	table *nftables.Table
-	// lastSetID numbers the sets of a transaction. The library's own counter has no lock.
-	lastSetID uint32
 }
 
 // inNamespace calls do with a connection to the network namespace at a path.
@@ -141,8 +139,7 @@ func (k *kernel) chain(name string, c *chain) *nftables.Chain {
 }
 
 func (k *kernel) set(name string, s *set) *nftables.Set {
-	k.lastSetID++
-	described := &nftables.Set{Table: k.table, Name: name, ID: k.lastSetID, KeyType: s.family.keyType, Interval: s.kind == ofRanges}
+	described := &nftables.Set{Table: k.table, Name: name, KeyType: s.family.keyType, Interval: s.kind == ofRanges}
 	switch s.kind {
 	case ofPorts:
 		described.KeyType = nftables.MustConcatSetType(s.family.keyType, nftables.TypeInetService)
