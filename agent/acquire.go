@@ -80,6 +80,7 @@ func (w *addressWait) beginAttempt(d *agentapi.Decision) {
 	if w.unmark != nil {
 		defer w.unmark()
 	}
+	w.agent.leaseLoop.endCoolDownsEarly(d.Plan.Pools())
 	w.unmark, w.freed = w.agent.demand.markPodWaiting(d.Request.Owner.PodUID, d.Plan.Families), w.agent.lessee.Freed()
 }
 

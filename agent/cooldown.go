@@ -47,7 +47,7 @@ func (r *coolDownShortener) entriesReusableNow(entries []lessee.Entry, recent []
 // without the full cool-down. The result is false while the address's pod is live, because the pod's next
 // sandbox gets the address again.
 func (r *coolDownShortener) mayEndCoolDownEarly(e *lessee.Entry, recent []lessee.Pool) bool {
-	scarce := func(p lessee.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
+	scarce := func(p lessee.Pool) bool { return isScarce(p) && p.Ranges.Contains(e.Addr) }
 	return r.netns.path != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&
 		!r.pods.IsLive(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 }

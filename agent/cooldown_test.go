@@ -65,7 +65,7 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	}
 }
 
-// The pod that waits is on the node, and there is one address.
+// The pod that waits is on the node, and there is one address. The lease loop does not run.
 func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "next-one")
@@ -100,7 +100,6 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 		t.Error("the address is free while there is the sandbox")
 	}
 	removeName(t, netns)
-	l.lessee.EndRest(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lessee.Pool{p}))
 	if entries := <-got; len(entries) != 1 || entries[0].Addr != addr {
 		t.Errorf("the pod that waits got %v, want %s", entries, addr)
 	}

@@ -91,7 +91,7 @@ func (l *leaseLoop) run(ctx context.Context) error {
 // reconcile runs one round of the lease loop. An error in one step does not prevent the other steps.
 func (l *leaseLoop) reconcile(ctx context.Context) error {
 	recent := l.demand.recentlyUsedPools()
-	l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lessee.Entry).AwaitsSandbox), recent))
+	l.endCoolDownsEarly(recent)
 	err := l.lessee.Tidy(ctx)
 	if l.lessee.DiskError() != nil {
 		recent = nil // The node can assign nothing, so it leaves all free addresses to other nodes.
@@ -107,6 +107,17 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 	}
 	return err
 }
+
+// endCoolDownsEarly frees the addresses of scarce pools whose sandboxes are gone. An ADD calls it too, because the loop
+// may be waiting for the API server. The pod would otherwise move another node's lease, and this node would yield its own.
+func (l *leaseLoop) endCoolDownsEarly(pools []lessee.Pool) {
+	if slices.ContainsFunc(pools, isScarce) {
+		l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lessee.Entry).AwaitsSandbox), pools))
+	}
+}
+
+// isScarce reports whether a pool has too few addresses for nodes to hold spare ones.
+func isScarce(p lessee.Pool) bool { return p.Plenty == 0 }
 
 // leaseSpareAddresses leases addresses of a pool until the node has enough spare addresses, or an attempt
 // finds none.
@@ -190,7 +201,7 @@ func surplusAddresses(free []netip.Addr, recent []lessee.Pool, waiting func(pool
 			if !p.Ranges.Contains(addr) {
 				continue
 			}
-			inScarcePool = inScarcePool || p.Plenty == 0
+			inScarcePool = inScarcePool || isScarce(p)
 			if forPod < 0 && kept[i] < waits[i] {
 				forPod = i
 			}
@@ -234,7 +245,7 @@ func (l *leaseLoop) pauseBeforeNextReconcile() time.Duration {
 	switch {
 	case !hasWork:
 		return leaseLoopIdlePeriod
-	case slices.ContainsFunc(recent, func(p lessee.Pool) bool { return p.Plenty == 0 }):
+	case slices.ContainsFunc(recent, isScarce):
 		return max(due, minLeaseLoopPause)
 	}
 	return leaseLoopBusyPeriod
