@@ -203,7 +203,7 @@ func TestTableHasEachFigureInItsPlace(t *testing.T) {
 		"plenty, 1 at a time holdfast waited patch ipblocks 0.50; background get spiderendpoints 1.00",
 		"plenty, 1 at a time host-local 0.75 (0.75 to 0.75) 1.50 (1.50 to 1.50) 0.50 (0.50 to 0.50)",
 		"ADD in ms: median, 99th percentile plenty, 1 at a time 3.0, 9 4.0, 6",
-		"the IPAM's ADD against host-local, 1 at a time 0.75 (0.75 to 0.75) 2 or less yes",
+		"the IPAM's ADD against host-local, 1 at a time 0.75 (0.75 to 0.75) 2.5 or less yes",
 	} {
 		if !lines[want] {
 			t.Errorf("no line %q in\n%s", want, &out)

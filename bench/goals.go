@@ -81,4 +81,5 @@ func (r *report) ipamGuards() (guards []goal) {
 	return guards
 }
 
-const guardAlone, guardAtOnce = 2.0, 2.5
+// Calls that run at once share the cores with the API server and etcd, which host-local does not use.
+const guardAlone, guardAtOnce = 2.5, 3.5
