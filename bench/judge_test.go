@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -118,5 +119,21 @@ func TestBuildThatIsAQuarterSlowerInMostRoundsFails(t *testing.T) {
 		if err := results.Close(r.judgeAgainstPrevious(results)); (err != nil) != c.fails {
 			t.Errorf("%v ms against 10 ms are judged %v", c.times, err)
 		}
+	}
+}
+
+func TestOnlyScenariosWithASlowStepGetMoreRounds(t *testing.T) {
+	r := &report{Systems: []string{holdfastName, previousName}, options: options{concurrency: []int{1, 10, 50}}}
+	measure := func(scenario, step string, concurrency int, took float64) {
+		r.Stages = append(r.Stages,
+			&stage{System: holdfastName, Scenario: scenario, Name: step, Concurrency: concurrency, Add: []float64{took}},
+			&stage{System: previousName, Scenario: scenario, Name: step, Concurrency: concurrency, Add: []float64{10}})
+	}
+	measure(inPlenty, amongPlenty, 1, 12)
+	measure(inPlenty, amongPlenty, 10, 13)
+	measure(inScarcity, asManyAsPods, 50, 13)
+	measure(inScarcity, asManyAsPods+rebuilt, 50, 20)
+	if got, want := r.suspects(), []suspect{{inPlenty, 10}, {inScarcity, 50}}; !slices.Equal(got, want) {
+		t.Errorf("the suspects are %v, want %v", got, want)
 	}
 }

@@ -67,8 +67,9 @@ func (r *report) measureAll(ctx context.Context, dir string) error {
 		r.Turns++
 		r.Complete = len(r.Stages)
 	}
+	err := r.measureSuspects(ctx, dir)
 	r.measureLoad(ctx)
-	return nil
+	return err
 }
 
 // turn is the measurement of one system in one round.
@@ -94,7 +95,7 @@ func runOne(ctx context.Context, o *options, r *report, t turn, dir string) erro
 	r.say("round %d of %d: %s", t.round, o.rounds, t.system)
 	for _, name := range o.chosen(t) {
 		for i, play := range o.scenario(name) {
-			b := &bench{options: o, report: r, round: t.round, name: t.system}
+			b := &bench{options: o, report: r, round: t.round, name: t.system, scenario: name}
 			if err := b.playInNewLab(ctx, fmt.Sprintf("%s-%s%d", dir, name, i), needsCluster(t.system, name), play); err != nil {
 				return err
 			}

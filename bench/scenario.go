@@ -11,13 +11,14 @@ import (
 
 // bench is one system under measurement in one round.
 type bench struct {
-	options *options
-	report  *report
-	round   int
-	name    string
-	system  system
-	lab     *lab
-	holders driver.Holders[*pod]
+	options  *options
+	report   *report
+	round    int
+	name     string
+	scenario string
+	system   system
+	lab      *lab
+	holders  driver.Holders[*pod]
 	// offers counts the calls of offer.
 	offers int
 }

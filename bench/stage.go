@@ -20,6 +20,7 @@ import (
 type stage struct {
 	Round       int
 	System      string
+	Scenario    string
 	Name        string
 	Concurrency int
 	// Pods is the planned number of pods, and Done the number that completed.
@@ -158,7 +159,8 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 		return ctx.Err()
 	}
 	s := &stage{
-		Round: b.round, System: b.name, Name: name, Concurrency: concurrency, Pods: pods,
+		Scenario: b.scenario,
+		Round:    b.round, System: b.name, Name: name, Concurrency: concurrency, Pods: pods,
 		CPU: map[string]float64{}, Errors: map[string]int{},
 	}
 	before, err := b.read(ctx)
