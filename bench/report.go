@@ -174,7 +174,7 @@ func (r *report) resume() error {
 	if err != nil {
 		return err
 	}
-	r.Machine.Load, r.Began = was.Machine.Load, was.Began
+	r.Machine.Load, r.Machine.Stolen, r.Began = was.Machine.Load, was.Machine.Stolen, was.Began
 	r.Stages, r.Turns, r.Complete = was.Stages, was.Turns, was.Complete
 	r.Chain, r.ChainFinished = was.Chain, was.ChainFinished
 	was.Rounds, was.started = r.Rounds, r.started
