@@ -92,9 +92,17 @@ func (h *sim) checkNamed(p *simPod, addr netip.Addr) {
 	if choice, _ := p.choice(); ok && p.set != nil && p.set.name == w.Name && choice == addr {
 		h.count("named address given to its workload")
 		delete(h.named, addr)
-	} else if ok {
+	} else if ok && h.isStillNamed(addr, w) {
 		h.failOrCount("%s got %s, which %s names", p.name, addr, w)
 	}
+}
+
+// isStillNamed reports whether the record or the workload names an address. Both may have ended since the last step.
+func (h *sim) isStillNamed(addr netip.Addr, w lease.Workload) bool {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	recorded, _ := b.NamedBy(addr)
+	certain, _ := h.namers()
+	return recorded == w || slices.Contains(certain[addr], w)
 }
 
 // checkNamingsAtRest fails unless the blocks keep each named address of a pool for one of its workloads, and no other.
