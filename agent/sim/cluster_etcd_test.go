@@ -223,6 +223,9 @@ func (h *sim) restorePods() {
 		}
 		p.orphan = p.set != nil && len(pod.OwnerReferences) == 0
 		p.adopted = (p.restored || p.adopted) && p.set != nil
+		if p != before[p.name] && !p.stranded && p.sticky() {
+			h.lastNetworks[p.identity()] = p.networks // It is its identity's last pod again.
+		}
 		h.pods[p.name], h.every[p.uid] = p, p
 	}
 	for _, name := range slices.Sorted(maps.Keys(before)) {
