@@ -72,6 +72,7 @@ func TestScenarioOfPoolsInUse(t *testing.T) {
 		h.runOn("b", web)
 		h.expect(web.uses(kept), "the next pod has the address, although it names the old pool")
 	}
+	exported := netip.MustParseAddr("10.6.0.19")
 	switching := func(c *daemon.Config) { c.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress }
 	playScenarios(t, map[string]simScenario{
 		"PoolIsSplitAndMerged": {script: func(h *sim) {
@@ -102,6 +103,20 @@ func TestScenarioOfPoolsInUse(t *testing.T) {
 			h.expect(!web.uses(old) && h.pinAt(old).Addr == old, "the pod has another address, and the old one is still pinned")
 			h.expect(len(h.allocatedIn("storage")) == 0 && slices.Equal(h.allocatedIn("backup"), web.addresses()), "only the new pool lists the pod")
 		}},
+		"AutomaticPoolTakesOverFromAnotherClusters": {
+			plays:  simFeatures{subnets: true, exports: true},
+			before: func(h *sim) { h.export(simNamespace, "web-0", "StatefulSet", simFirst, simApps(), exported) },
+			script: func(h *sim) {
+				web := h.createWeb(simTemplate{simFirst: simApps()})
+				h.finishCoolDowns()
+				web.set.namesSubnet = false // So the ADD does not select the automatic pool.
+				web = h.deletePod(web)
+				h.runOn("a", web)
+				h.finishCoolDowns()
+				h.expect(web.uses(exported), "the pod has its exported address")
+				h.checkPoolStatus()
+			},
+		},
 		"PoolIsRenamed":                     {script: rename},
 		"PoolIsRenamedWhilePodsSwitchPools": {script: rename, config: switching},
 	})

@@ -51,10 +51,10 @@ func FollowAddresses(ctx context.Context, t reconcile.Term) reconcile.Duty {
 	}
 }
 
-// enqueueEndpointsNear looks at the endpoints whose addresses a pool may have got or lost. An automatic pool takes none.
+// enqueueEndpointsNear looks at the endpoints whose addresses a pool may have got or lost.
 func (f *follower) enqueueEndpointsNear(pool *v2beta1.SpiderIPPool) {
 	endpoints := f.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name)
-	if addrs, err := pool.Spec.Addresses(); err == nil && !application.IsAutomatic(pool) {
+	if addrs, err := pool.Spec.Addresses(); err == nil {
 		for _, name := range f.blocksThatMayHaveEndpoints(addrs) {
 			endpoints = append(endpoints, f.Endpoints.By(reconcile.IndexEndpointsByBlock, name)...)
 		}
@@ -79,17 +79,17 @@ func (f *follower) blocksThatMayHaveEndpoints(addrs *netipx.IPSet) (names []stri
 }
 
 func (f *follower) enqueueIfOutdated(e *holder.Endpoint) {
-	if slices.ContainsFunc(e.Evidence, func(has holder.Evidence) bool { return f.newPoolOf(has.Addr, has.Pool) != "" }) {
+	if slices.ContainsFunc(e.Evidence, func(has holder.Evidence) bool { return f.newPoolOf(&e.Record, has.Addr, has.Pool) != "" }) {
 		f.queue.Add(e.Namespace + "/" + e.Name)
 	}
 }
 
-// newPoolOf returns the name of the pool that has taken an address over, or "". An automatic pool would count the address
-// as one of its application.
-func (f *follower) newPoolOf(addr netip.Addr, recordedName string) string {
+// newPoolOf returns the name of the pool that has taken an address over, or "". An automatic pool counts its addresses as
+// its application's, so it takes only those.
+func (f *follower) newPoolOf(e *lease.Endpoint, addr netip.Addr, recordedName string) string {
 	recorded, _ := f.Pools.Get(recordedName)
 	now := selection.PoolNow(addr, recorded, func() []*v2beta1.SpiderIPPool { return f.Pools.Overlapping(netip.PrefixFrom(addr, addr.BitLen())) })
-	if now == recorded || application.IsAutomatic(now) {
+	if now == recorded || application.IsAutomatic(now) && !application.KeyOfPool(now).Application.MayOwn(e.OwnerKind, e.Namespace, e.Pod) {
 		return ""
 	}
 	return now.Name
@@ -104,7 +104,7 @@ func (f *follower) rewrite(ctx context.Context, key string) (again bool, err err
 	next.Addresses = slices.Clone(next.Addresses)
 	for i, a := range next.Addresses {
 		config, err := cluster.DecodeAddressConfig(a.Detail)
-		if config.Pool = f.newPoolOf(a.Addr, config.Pool); err == nil && config.Pool != "" {
+		if config.Pool = f.newPoolOf(&next, a.Addr, config.Pool); err == nil && config.Pool != "" {
 			next.Addresses[i].Detail, _ = config.Encode() // What was decoded can be encoded.
 			changed = true
 		}

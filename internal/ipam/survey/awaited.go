@@ -77,7 +77,7 @@ func (r Request) awaitedPod(pool *v2beta1.SpiderIPPool) *corev1.Pod {
 	if kind == identity.OwnerKindOfBarePod { // The pod was orphaned.
 		kind = "StatefulSet"
 	}
-	if owner.Kind == kind && slices.Contains(application.OwnerNames(kind, pod.Name), owner.Name) {
+	if owner.MayOwn(kind, pod.Namespace, pod.Name) {
 		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: application.APIVersionOfPool(pool), Kind: kind, Name: owner.Name, Controller: new(true)}}
 	}
 	return pod

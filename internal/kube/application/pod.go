@@ -118,6 +118,11 @@ func OwnerNames(ownerKind, name string) (names []string) {
 	return names
 }
 
+// MayOwn reports whether a pod's name, and the kind of its top owner, fit the application.
+func (id ID) MayOwn(ownerKind, namespace, pod string) bool {
+	return id.Namespace == namespace && id.Kind == ownerKind && slices.Contains(OwnerNames(ownerKind, pod), id.Name)
+}
+
 // CutLastPart cuts a name at its last hyphen. Both results are empty if it has none.
 func CutLastPart(name string) (before, after string) {
 	if i := strings.LastIndexByte(name, '-'); i > 0 {
