@@ -188,17 +188,16 @@ func TestAgentEndsWhenItsNodeIsAnother(t *testing.T) {
 	n.end()
 	n.line.cut()
 	r.launch(n) // by the journal
-	gone := func() bool {
+	r.await("the agent serves", func() bool {
 		_, err := os.Stat(n.Socket)
-		return os.IsNotExist(err)
-	}
-	r.await("the agent serves", func() bool { return !gone() })
+		return err == nil
+	})
 	if err := r.kube.CoreV1().Nodes().Delete(t.Context(), "node-a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	r.createNode("node-a")
 	n.line.mend()
-	r.await("the agent has ended", gone)
+	r.await("the agent has ended", n.hasEnded)
 	if err := n.result(); err == nil || !strings.Contains(err.Error(), "was replaced") {
 		t.Errorf("it ended with %v", err)
 	}

@@ -30,6 +30,8 @@ type program struct {
 	log *apitest.Log
 	// result ends the program, and returns what has ended it. The test then has to judge that.
 	result func() error
+	// hasEnded reports whether it has ended by itself.
+	hasEnded func() bool
 	// end ends the program, and fails the test if it had ended by itself.
 	end func()
 }
@@ -44,6 +46,7 @@ func (r *scene) run(name string, run func(context.Context, *slog.Logger) error) 
 			ended <- err
 		}
 	}()
+	p.hasEnded = func() bool { return len(ended) > 0 }
 	p.result = func() error { cancel(); return <-ended }
 	p.end = func() {
 		if err := p.result(); err != nil {
