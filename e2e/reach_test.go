@@ -182,12 +182,7 @@ func (s *scenario) kubeProxy(mode string) (was string) {
 		ports.ReplaceAllString(conf.Data["config.conf"], "nodePortAddresses: "+served), "mode: "+mode)
 	_, err = maps.Update(s.ctx, conf, metav1.UpdateOptions{})
 	s.must(err)
-	for _, step := range [][]string{
-		{"rollout", "restart", "daemonset/kube-proxy"}, {"rollout", "status", "daemonset/kube-proxy", "--timeout", "2m"},
-	} {
-		_, err := s.cluster.Kubectl(s.ctx, "", append([]string{"--namespace", "kube-system"}, step...)...)
-		s.must(err)
-	}
+	s.restartInKubeSystem("daemonset/kube-proxy")
 	s.awaitKubeProxyRules(mode)
 	return was
 }

@@ -235,3 +235,14 @@ func (s *scenario) uncordon(node string) {
 		s.Error(err)
 	}
 }
+
+// restartInKubeSystem replaces the pods of a workload of kube-system, and waits for the new ones.
+func (s *scenario) restartInKubeSystem(workload string) {
+	s.Helper()
+	for _, step := range [][]string{
+		{"rollout", "restart", workload}, {"rollout", "status", workload, "--timeout", "2m"},
+	} {
+		_, err := s.cluster.Kubectl(s.ctx, "", append([]string{"--namespace", "kube-system"}, step...)...)
+		s.must(err)
+	}
+}

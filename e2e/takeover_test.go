@@ -32,18 +32,6 @@ func (s *scenario) becomeSpiderpools() {
 	}
 }
 
-// restartCoreDNS replaces the pods that becomeSpiderpools has left in Holdfast's routed network, which no cluster of
-// Spiderpool has. Routes follow leases, and no node leases their addresses, so later scenarios could lose DNS.
-func (s *scenario) restartCoreDNS() {
-	s.Helper()
-	for _, step := range [][]string{
-		{"rollout", "restart", "deployment/coredns"}, {"rollout", "status", "deployment/coredns", "--timeout", "2m"},
-	} {
-		_, err := s.cluster.Kubectl(s.ctx, "", append([]string{"--namespace", "kube-system"}, step...)...)
-		s.must(err)
-	}
-}
-
 func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	s := begin(t, "taken")
 	const first, last = "10.6.13.200", "10.6.13.215"
@@ -88,5 +76,8 @@ func TestClusterOfSpiderpoolIsTakenOverWithItsPodsRunning(t *testing.T) {
 	if n := strings.Count(endpoints, "\n"); n != 11 {
 		t.Errorf("%d endpoints are left for 11 pods:\n%s", n, endpoints)
 	}
-	s.restartCoreDNS()
+
+	// becomeSpiderpools has left CoreDNS in Holdfast's routed network, which no cluster of Spiderpool has. Routes follow
+	// leases, and no node leases its addresses, so later scenarios could lose DNS.
+	s.restartInKubeSystem("deployment/coredns")
 }
