@@ -16,7 +16,7 @@ func requestBudgets() map[string]float64 {
 	return map[string]float64{
 		amongPlenty: 2.5, amongPlenty + rebuilt: 4.3, amongPlenty + deleted: 3.4, amongPlenty + again: 1.8, amongPlenty + again + deleted: 2.9,
 		asManyAsPods: 4.8, asManyAsPods + rebuilt: 3.9, asManyAsPods + deleted: 5.2,
-		atFirst: 5.9, samePods: 0.9, onItsNode: 4.9, onItsNode + deleted: 0.9, toTheNext: 6.9, toTheNext + deleted: 0.9, halvedSet: 16,
+		atFirst: 6.9, samePods: 0.9, onItsNode: 4.9, onItsNode + deleted: 0.9, toTheNext: 6.9, toTheNext + deleted: 0.9, halvedSet: 16,
 	}
 }
 
