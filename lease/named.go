@@ -3,6 +3,7 @@ package lease
 import (
 	"net/netip"
 	"slices"
+	"strings"
 )
 
 // A workload can name addresses for pods that do not exist yet. Its block then says so, and no node picks such an
@@ -26,6 +27,30 @@ func (w Workload) IsAmong(list []Workload) bool {
 	return slices.Contains(list, w) || slices.Contains(list, Workload{Kind: w.Kind, Namespace: w.Namespace})
 }
 
+// intactNameLength is how much of a long name is sure to remain, both in a Workload and in the names of its pods.
+const intactNameLength = 40
+
+// mayInclude reports whether a holder can belong to the workload, judging by its kind and name. An export or a backup
+// shows no more than that. Jobs share their addresses, and the pods of a network or an operator can have any name.
+func (w Workload) mayInclude(h Holder) bool {
+	if h.Namespace != w.Namespace {
+		return false
+	}
+	switch w.Kind {
+	case "StatefulSet":
+		isPod := h.Kind == HolderPodName || h.Kind == HolderPod
+		return isPod && strings.TrimRight(h.Name, "0123456789") == w.Name+"-"
+	case "VirtualMachine":
+		return h.Kind == HolderMachine && h.Name == w.Name || !h.OutlivesPod()
+	case "Deployment", "ReplicaSet", "ReplicationController", "DaemonSet", "Rollout":
+		prefix := w.Name + "-"
+		return h.Kind == HolderPod && strings.HasPrefix(h.Name, prefix[:min(len(prefix), intactNameLength)])
+	case "Job", "CronJob":
+		return h.Kind == HolderPod
+	}
+	return true
+}
+
 // Naming keeps an address for the pods of the workload that names it.
 type Naming struct {
 	Addr     netip.Addr
@@ -42,10 +67,10 @@ func (b *Block) NamedBy(addr netip.Addr) (Workload, bool) {
 	return Workload{}, false
 }
 
-// NamedInOtherNamespace is [Block.NamedBy] for the workloads of all namespaces but one.
-func (b *Block) NamedInOtherNamespace(addr netip.Addr, namespace string) (Workload, bool) {
+// NamedByOther is [Block.NamedBy] for the workloads to which a holder cannot belong.
+func (b *Block) NamedByOther(addr netip.Addr, h Holder) (Workload, bool) {
 	w, ok := b.NamedBy(addr)
-	return w, ok && w.Namespace != namespace
+	return w, ok && !w.mayInclude(h)
 }
 
 // Named returns the addresses that are kept for workloads.

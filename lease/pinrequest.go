@@ -32,9 +32,9 @@ type PinRequest struct {
 // once it is free, and a later call replaces that pin. A virtual machine in use is the exception, because its pods
 // have other names.
 //
-// An address that is kept for a workload goes to no other namespace that merely wants it.
+// An address that is kept for a workload goes to no other holder that merely wants it.
 func (b *Block) Grant(r PinRequest) (changed bool) {
-	if _, isRefused := b.NamedInOtherNamespace(r.Addr, r.Holder.Namespace); isRefused && r.Rank == RankWanted {
+	if _, isRefused := b.NamedByOther(r.Addr, r.Holder); isRefused && r.Rank == RankWanted {
 		return false
 	}
 	return b.grant(r)

@@ -192,6 +192,17 @@ func TestScenarioOfNamedAddresses(t *testing.T) {
 			h.expect(h.hasEvent("cache-0", "AddressNotRestored", "StatefulSet default/web"), "the endpoint hears of the workload")
 			h.api.Remove("spiderendpoints", simShop+"/cache-0")
 		}},
+		"ExportIsKeptOnlyForTheWorkloadsOwnPod": {script: func(h *sim) {
+			namesTwo(h)
+			h.export(simNamespace, "db-0", "StatefulSet", simFirst, simNet(), simStatic(1))
+			h.round()
+			h.expect(h.hasEvent("db-0", "AddressNotRestored", "StatefulSet default/web"), "another StatefulSet's endpoint hears of the workload")
+			h.api.Remove("spiderendpoints", simNamespace+"/db-0")
+			h.export(simNamespace, "web-1", "StatefulSet", simFirst, simNet(), simStatic(1))
+			h.round()
+			h.expect(h.pinAt(simStatic(1)).Identity.Pod == "web-1", "the address is pinned to the workload's own pod")
+			h.giveUpAwaited()
+		}},
 		"ClosedPoolKeepsNothing": {script: func(h *sim) {
 			pool := h.pool("storage").DeepCopy()
 			pool.Spec.NamespaceName = []string{simNamespace}

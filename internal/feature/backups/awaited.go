@@ -172,7 +172,7 @@ func (p *AwaitedPinner) findCachedHolder(e *holder.Endpoint, want survey.Request
 		return lease.Holder{}
 	}
 	_, leased := b.Block.LesseeOf(want.Addr)
-	namer, isNamed := b.Block.NamedInOtherNamespace(want.Addr, e.Namespace)
+	namer, isNamed := b.Block.NamedByOther(want.Addr, want.Holder)
 	if pin, pinned := b.Block.PinAt(want.Addr); pin.Releasing {
 		return lease.Holder{}
 	} else if !pinned && isNamed {

@@ -268,7 +268,7 @@ func (f *Feature) findHolder(ctx context.Context, r *lessee.Request, addr netip.
 	}
 	pin, pinned := b.PinAt(addr)
 	node, leased := b.LesseeOf(addr)
-	namer, isNamed := b.NamedInOtherNamespace(addr, r.Namespace)
+	namer, isNamed := b.NamedByOther(addr, r.Identity().Waiting().Holder())
 	mayKeep := r.Sticky || !slices.ContainsFunc(f.Lessee.OfPod(r.Owner.PodUID), func(e lessee.Entry) bool { return !e.Sticky })
 	switch {
 	case b.IsPinnedTo(addr, r.Identity()) && mayKeep:

@@ -210,7 +210,7 @@ func (h *Pinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Blo
 				continue
 			}
 			open, err := access.NamespaceMayUse(ctx, ipamClaim.Namespace, addr)
-			namer, isNamed := b.NamedInOtherNamespace(addr, ipamClaim.Namespace)
+			namer, isNamed := b.NamedByOther(addr, want.Holder())
 			switch {
 			case err != nil:
 				return pinDiff{}, err
