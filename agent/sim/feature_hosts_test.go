@@ -233,9 +233,11 @@ func (h *sim) noteKept(p *simPod) {
 	h.wire.keptAtBinding[p.uid] = slices.Collect(maps.Keys(kept))
 }
 
-// isQuarantined reports whether a pin is that of an external host, and the lessee has the address in quarantine.
+// isQuarantined reports whether a pin is that of an external host, and the lessee has the address in quarantine. If the
+// lessee is gone, the pin lasts as long as its lease.
 func (h *sim) isQuarantined(pin lease.Pin) bool {
-	return pin.Holder().Kind == lease.HolderExternalHost && slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+	isInJournal := func(n *simNode) bool {
 		return slices.ContainsFunc(n.disk.Entries(), func(e lessee.Entry) bool { return e.Addr == pin.Addr && e.InConflict() })
-	})
+	}
+	return pin.Holder().Kind == lease.HolderExternalHost && (slices.ContainsFunc(h.nodes, isInJournal) || h.isHeldDown(pin.Addr))
 }
