@@ -109,7 +109,8 @@ func (h *sim) checkPoolStatus() {
 	}
 	for _, p := range h.running() {
 		for _, addr := range p.addresses() {
-			if !listed[addr] && h.isInPool(addr) && !p.hostile() && h.isSettled(p) && !h.mayLose(p) {
+			if !listed[addr] && h.isInPool(addr) && !p.hostile() && h.isSettled(p) && !h.mayLose(p) &&
+				!h.allows(assignedWhileDropped, h.isInPoolOfOtherApplication(p, addr)) {
 				h.failOrCount("no pool lists %s of %s", addr, p.name)
 			}
 		}

@@ -150,6 +150,20 @@ func (h *sim) checkNothingInUseIsDropped(was, is *v2beta1.SpiderIPPool) {
 	}
 }
 
+// isInPoolOfOtherApplication reports whether a pod has an address from an automatic pool that is deleted, and another
+// application's pool has got that address. That pool must count it as held.
+func (h *sim) isInPoolOfOtherApplication(p *simPod, addr netip.Addr) bool {
+	for use := range h.subnets.answeredAt {
+		if use.sandbox == p.sandbox && use.addr == addr && h.pool(use.pool) == nil {
+			owner, _ := h.ownerOfEarlierPool(use.pool)
+			return slices.ContainsFunc(h.automaticPools(), func(pool *v2beta1.SpiderIPPool) bool {
+				return pool.Spec.Has(addr) && ownerOf(pool) != owner && *cmp.Or(pool.Status.HeldIPCount, new(int64)) > 0
+			})
+		}
+	}
+	return false
+}
+
 // wasUnleasedSince reports whether an address has been without lease and pin after a version.
 func (h *sim) wasUnleasedSince(addr netip.Addr, version uint64) bool {
 	return slices.ContainsFunc(h.api.Since("ipblocks", version), func(c memapi.Change) bool {
