@@ -84,7 +84,7 @@ func As(t testing.TB, config *rest.Config, account string) *rest.Config {
 	config = rest.CopyConfig(config)
 	config.Impersonate.UserName = "system:serviceaccount:kube-system:" + account
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return &witness{TB: t, next: next, account: account}
+		return &witness{TB: t, next: next, account: account, server: config.Host}
 	})
 	return config
 }
@@ -100,12 +100,14 @@ type witness struct {
 	testing.TB
 	next    http.RoundTripper
 	account string
+	server  string
 }
 
-// RoundTrip sends a request, and fails the test if it is forbidden.
+// RoundTrip sends a request, and fails the test if a server that is ready forbids it.
 func (w *witness) RoundTrip(r *http.Request) (*http.Response, error) {
+	_, isEarly := restarting.Load(w.server)
 	answer, err := w.next.RoundTrip(r)
-	if err == nil && answer.StatusCode == http.StatusForbidden {
+	if err == nil && answer.StatusCode == http.StatusForbidden && !isEarly {
 		w.Errorf("%s may not %s %s", w.account, r.Method, r.URL)
 	}
 	return answer, err

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -156,9 +157,15 @@ func (s *Server) Resume() error { return s.api.Signal(syscall.SIGCONT) }
 // What it has stored stays in etcd.
 func (s *Server) Kill() { s.api.Kill() }
 
+// restarting has the URL of each server that is started again, and not ready yet. Until it has read its roles, such a
+// server forbids all requests of service accounts.
+var restarting sync.Map
+
 // Restart starts the API server again on the same port, after [Server.Kill],
 // and returns when it is ready.
 func (s *Server) Restart(ctx context.Context) error {
+	restarting.Store(s.config.Host, true)
+	defer restarting.Delete(s.config.Host)
 	var failed []error
 	for range attempts {
 		var err error
