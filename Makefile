@@ -106,7 +106,7 @@ shuffle: test-programs ## the tests of every package in random order, on busy co
 race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease/..., by default all; SHORT=yes: without the longest tests)
 	@mkdir -p $(RESULTS)
 	packages=$$(go list $(or $(PACKAGES),$(LONGEST) ./...) | grep -vE '/(docs|charts)$$')
-	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $(if $(SHORT),-short) $$packages
+	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -timeout 60m -race $(if $(SHORT),-short) $$packages
 
 # One process for each core plays runs.
 .PHONY: sim
