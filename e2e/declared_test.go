@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers cni/prepare.go cni/mac.go cni/internal/podlink/ cni/coordinator/learned.go cni/coordinator/follow.go agent/forwarding.go internal/ipam/forecast/mac.go
+//scenario:covers cni/prepare.go cni/mac.go cni/internal/podlink/ cni/coordinator/learned.go cni/coordinator/routers.go cni/coordinator/follow.go agent/forwarding.go internal/ipam/forecast/mac.go
 //scenario:takes 30s
 
 package e2e

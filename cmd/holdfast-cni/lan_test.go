@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -206,7 +207,7 @@ func TestInterfaceThatWasUpLosesWhatItHasFormed(t *testing.T) {
 	p.awaitFormed(t, "eth0")
 	s.answer.Store(answerWith("", "10.6.0.101/16"))
 	mustSucceed(t, p.runIPAM(t, `,"mac_prefix":"0a:1b"`))
-	p.awaitRoute(t, "show proto ra", "default via fe80::1")
+	p.awaitRoute(t, "show dev eth0", "fd00:6::/64") // The router has answered.
 	if all := p.Run(t, "ip", "-6", "-o", "address", "show", "dev", "eth0"); strings.Count(all, "inet6") != 1 || !strings.Contains(all, "fe80::81b:aff:fe06:65/") {
 		t.Errorf("want only the link-local address of the new MAC address:\n%s", all)
 	}
@@ -320,8 +321,12 @@ func TestEachInterfaceAnswersForWhatItHasLearned(t *testing.T) {
 			for _, nic := range c.nics {
 				s.join(t, p, nic.ifName, macvlanIn(t, nic.vlan, ""), answerWith("", nic.addresses...))
 			}
+			_, lacksRanks := os.Stat("/proc/sys/net/ipv6/conf/lo/ra_defrtr_metric")
 			for _, nic := range c.nics {
-				p.awaitRoute(t, "show proto ra default", "dev "+nic.ifName)
+				needsNoRouter := len(nic.addresses) == 1 && nic.ifName == "eth0" || len(nic.addresses) == 2 && strings.Contains(nic.addresses[1], "via")
+				if lacksRanks == nil || !needsNoRouter { // Linux before 5.12 learns no spare default route.
+					p.awaitRoute(t, "show proto ra default", "dev "+nic.ifName)
+				}
 			}
 			for _, nic := range c.nics {
 				addr := netip.MustParseAddr(fmt.Sprintf("fd00:%d::65", nic.vlan))
@@ -347,7 +352,7 @@ func TestEachInterfaceAnswersForWhatItHasLearned(t *testing.T) {
 					}()
 				}
 			}
-			mustRoute(t, p.Namespace, farAddr.String(), "dev "+c.lead)
+			p.awaitRoute(t, "get "+farAddr.String(), "dev "+c.lead)
 			reaches(t, "a client in another network", p.Namespace, netip.Addr{}, on(farAddr), netip.Addr{})
 		})
 	}

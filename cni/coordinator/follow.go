@@ -55,15 +55,18 @@ func (u *Upkeep) followRoutersOf(path string) (changes []string, err error) {
 		return nil, err
 	}
 	var names []string
-	toNode := podVethName
+	toNode, chosen := podVethName, ""
 	for _, r := range u.loadSavedAddRequests(pod.inode(), now, nil) {
 		if r.tunePodRoutes && r.ifName != r.firstNIC {
 			names = append(names, r.firstNIC, r.ifName)
+		}
+		if r.tunePodRoutes && r.ifName == r.defaultRouteNIC {
+			chosen = r.ifName
 		}
 		if now.link(podVethName) == nil {
 			toNode = r.firstNIC
 		}
 	}
-	plan := planLearned(now, names, toNode)
+	plan := planLearned(now, names, toNode, chosen)
 	return plan.describeChanges(now), plan.applyRouting(pod, now)
 }

@@ -2,17 +2,10 @@ package coordinator
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 
-	"github.com/containernetworking/plugins/pkg/ns"
-	"github.com/vishvananda/netlink"
-	"go4.org/netipx"
 	"golang.org/x/sys/unix"
-
-	"github.com/holdfast-ipam/holdfast/cni/internal/podlink"
 )
 
 // A pod's kernel learns IPv6 addresses and routes from routers, at any time, and forgets them again. So no plan of an
@@ -60,8 +53,9 @@ func (s *netnsSnapshot) isLearned(r route) bool {
 }
 
 // planLearned plans the copies and rules for the named interfaces of a pod, and the removal of those that are outdated.
-// toNode is the interface that leads to the node.
-func planLearned(pod *netnsSnapshot, names []string, toNode string) *namespacePlan {
+// The names are in the order of the interfaces. toNode is the one that leads to the node, and chosen is the one that is
+// to have the default route, if any.
+func planLearned(pod *netnsSnapshot, names []string, toNode, chosen string) *namespacePlan {
 	plan, declared := &namespacePlan{}, pod.withoutLearned()
 	learned := filter(pod.routes, pod.isLearned)
 	nics := filter(pod.links, func(l link) bool { return l.name != podVethName && len(l.globalAddrsOf(ipv6)) > 0 })
@@ -79,6 +73,7 @@ func planLearned(pod *netnsSnapshot, names []string, toNode string) *namespacePl
 			plan.addDetour(r.destination, pod)
 		}
 	}
+	plan.addLead(pod, names, chosen)
 	plan.staleRoutes = filter(pod.routes, func(r route) bool { return r.protocol == learnedProtocol && !slices.Contains(plan.routes, r) })
 	plan.staleRules = filter(pod.rules, func(r routingRule) bool { return r.protocol == learnedProtocol && !slices.Contains(plan.rules, r) })
 	return plan
@@ -132,50 +127,4 @@ func (d *namespacePlan) addDetour(to netip.Prefix, pod *netnsSnapshot) {
 	best := slices.MinFunc(ways, func(a, b route) int { return cmp.Or(b.destination.Bits()-a.destination.Bits(), a.metric-b.metric) })
 	detour := route{table: unix.RT_TABLE_MAIN, destination: to, gateway: best.gateway, dev: best.dev, metric: detourMetric, protocol: learnedProtocol}
 	d.routes = union(d.routes, []route{detour})
-}
-
-// routerRank holds the arguments of [podlink.RankRouters]. The zero value changes nothing.
-type routerRank struct {
-	metric        int
-	isDispensable bool
-	// dropsEarlier is set if a route that the interface has learned before it had its rank would take the lead.
-	dropsEarlier bool
-}
-
-// planRouterRank orders the learned default routes in the main table. Those of defaultRouteNIC come first, unless it has a
-// declared one. The declared routes follow, then the learned ones of the first interface, and then those of the others.
-func (p *interfacePlanner) planRouterRank() {
-	isFirst := p.ifName == p.firstNIC
-	if !p.tunePodRoutes || isFirst && len(p.nic.globalAddrsOf(ipv6)) == 0 {
-		return
-	}
-	rank := routerRank{metric: podlink.BehindDeclared, isDispensable: len(p.findDefaultRoutes(ipv6, p.nic)) > 0}
-	switch {
-	case p.ifName == p.defaultRouteNIC && !rank.isDispensable:
-		rank.metric = podlink.DeclaredMetric - 1
-	case !isFirst:
-		rank.metric += p.nic.index
-		rank.dropsEarlier = p.running == nil && len(p.nic.globalAddrsOf(ipv6)) > 0 // Its announcement asks the routers again.
-	}
-	p.plan.routerRank = rank
-}
-
-func (r routerRank) apply(pod *netnsHandle, nic *link) error {
-	if r.metric == 0 {
-		return nil
-	}
-	err := pod.netns.Do(func(ns.NetNS) error { return podlink.RankRouters(nic.name, r.metric, r.isDispensable) })
-	if err != nil || !r.dropsEarlier {
-		return err
-	}
-	everywhere := netipx.PrefixIPNet(netip.PrefixFrom(netip.IPv6Unspecified(), 0))
-	for _, metric := range []int{podlink.DeclaredMetric, podlink.BehindDeclared} {
-		for err = nil; err == nil; { // Each router has a route of its own.
-			err = pod.RouteDel(&netlink.Route{LinkIndex: nic.index, Dst: everywhere, Protocol: unix.RTPROT_RA, Priority: metric})
-		}
-		if !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("remove the default routes that %s has learned: %w", nic.name, err)
-		}
-	}
-	return nil
 }
