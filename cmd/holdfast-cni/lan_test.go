@@ -157,6 +157,13 @@ func (p *pod) awaitRoute(t *testing.T, args, words string) {
 	})
 }
 
+// learnsSpareRouters reports whether an interface learns default routes that it does not need. Before Linux 5.12 these
+// could not be ranked, so the plugins turn that off.
+func learnsSpareRouters() bool {
+	_, err := os.Stat("/proc/sys/net/ipv6/conf/lo/ra_defrtr_metric")
+	return err == nil
+}
+
 func TestOnlyAFurtherInterfaceWithoutAnIPv6PoolFormsAddresses(t *testing.T) {
 	t.Parallel()
 	const v4, v6 = "10.7.0.101/16 via 10.7.0.1", "fd00:7::65/64 via fd00:7::1"
@@ -228,7 +235,10 @@ func TestNetworkOfThePluginStaticGetsItsRoutesAsBefore(t *testing.T) {
 			guarded := nodenet.Guarded{Netns: p.id, Interface: "net1", Addr: netip.MustParseAddr("fd00:7::65"), Bits: 64, Probe: probe != ""}
 			s.upkeep(t, p).changes <- nodenet.DesiredStateChange{Guarded: []nodenet.Guarded{guarded}}
 			p.awaitRoute(t, "show proto ra", thread.String())
-			mustReach(t, "a client in another network", p.Namespace, on(farAddr))
+			reaches(t, "a client in another network, by the table of sbr", p.Namespace, guarded.Addr, on(farAddr), guarded.Addr)
+			if learnsSpareRouters() {
+				mustReach(t, "a client in another network", p.Namespace, on(farAddr))
+			}
 		})
 	}
 }
@@ -321,10 +331,9 @@ func TestEachInterfaceAnswersForWhatItHasLearned(t *testing.T) {
 			for _, nic := range c.nics {
 				s.join(t, p, nic.ifName, macvlanIn(t, nic.vlan, ""), answerWith("", nic.addresses...))
 			}
-			_, lacksRanks := os.Stat("/proc/sys/net/ipv6/conf/lo/ra_defrtr_metric")
 			for _, nic := range c.nics {
 				needsNoRouter := len(nic.addresses) == 1 && nic.ifName == "eth0" || len(nic.addresses) == 2 && strings.Contains(nic.addresses[1], "via")
-				if lacksRanks == nil || !needsNoRouter { // Linux before 5.12 learns no spare default route.
+				if !needsNoRouter || learnsSpareRouters() {
 					p.awaitRoute(t, "show proto ra default", "dev "+nic.ifName)
 				}
 			}
