@@ -235,12 +235,20 @@ func TestNetworkOfThePluginStaticGetsItsRoutesAsBefore(t *testing.T) {
 			guarded := nodenet.Guarded{Netns: p.id, Interface: "net1", Addr: netip.MustParseAddr("fd00:7::65"), Bits: 64, Probe: probe != ""}
 			s.upkeep(t, p).changes <- nodenet.DesiredStateChange{Guarded: []nodenet.Guarded{guarded}}
 			p.awaitRoute(t, "show proto ra", thread.String())
-			reaches(t, "a client in another network, by the table of sbr", p.Namespace, guarded.Addr, on(farAddr), guarded.Addr)
 			if learnsSpareRouters() {
 				mustReach(t, "a client in another network", p.Namespace, on(farAddr))
 			}
 		})
 	}
+	// sbr drops the listed default route, and Linux before 5.12 has learned none. The manual has this remedy.
+	t.Run("only the pool's gateway", func(t *testing.T) {
+		t.Parallel()
+		s, own := newSite(t, ""), netip.MustParseAddr("fd00:7::65")
+		p := s.newPod(t)
+		p.Set(t, "0", "ipv6/conf/default/accept_ra_defrtr")
+		s.join(t, p, "net1", conf, answerWith("", "fd00:7::65/64 via fe80::1"))
+		reaches(t, "a client in another network", p.Namespace, own, on(farAddr), own)
+	})
 }
 
 // A predecessor answers for two seconds, in which an interface with IPv6 would ask for routers.
@@ -385,6 +393,7 @@ func TestSwitchSeesOnlyTheFinalMACAddress(t *testing.T) {
 			s := newSite(t, c.settings)
 			if strings.Contains(c.conf, "br6") {
 				s.Run(t, "sh", "-c", "ip link add br6 type bridge mcast_snooping 0; echo 1 >/proc/sys/net/ipv6/conf/br6/disable_ipv6; ip link set br6 up; ip link set up6 master br6")
+				await(t, "the cable to the switch", func() bool { return s.Forwards(t) && s.vlans[6].Forwards(t) })
 			}
 			p := s.newPod(t)
 			var args [][2]string

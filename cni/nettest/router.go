@@ -93,3 +93,16 @@ func (s *Switch) LearnedMACs(t testing.TB) map[string]string {
 	t.Helper()
 	return s.namespace.LearnedMACs(t)
 }
+
+// Forwards reports whether all ports of the namespace's bridges pass frames. They may begin a second after their carrier.
+func (n *Namespace) Forwards(t testing.TB) bool {
+	t.Helper()
+	ports := n.Run(t, "ip", "-d", "-o", "link", "show", "type", "bridge_slave")
+	return strings.Count(ports, "bridge_slave state forwarding") == strings.Count(ports, "bridge_slave state")
+}
+
+// Forwards reports whether all ports of the switch pass frames.
+func (s *Switch) Forwards(t testing.TB) bool {
+	t.Helper()
+	return s.namespace.Forwards(t)
+}
