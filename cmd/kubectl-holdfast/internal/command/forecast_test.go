@@ -110,7 +110,9 @@ func (c *cluster) warnings(manifest string, args ...string) string {
 	if err := cmd.Run(); err != nil {
 		c.Fatalf("kubectl %s: %v: %s\n%s", args, err, &errOut, manifest)
 	}
-	return strings.TrimSpace(errOut.String())
+	// On busy cores, kubectl also logs that a request of its own has timed out.
+	lines := slices.DeleteFunc(strings.Split(errOut.String(), "\n"), func(line string) bool { return !strings.HasPrefix(line, "Warning: ") })
+	return strings.Join(lines, "\n")
 }
 
 // warns checks the warnings of a dry run. An empty text means that there is none.
