@@ -95,9 +95,10 @@ packages: test-programs ## the tests of every package, also those that install c
 	exit $$failed
 
 # Two runs at a time keep the cores busy, and meet in all that the host has only once.
-shuffle: test-programs ## the tests of every package in random order, on busy cores (RUNS=10; a failure prints its -test.shuffle)
+shuffle: test-programs ## the tests of every package in random order, on busy cores (RUNS=10; ONLY=/cmd/ or WITHOUT=/cmd/ select packages; a failure prints its -test.shuffle)
 	@mkdir -p $(RESULTS); failed=0
-	every_other() { local failed=0; for run in $$(seq $$1 2 $(or $(RUNS),10)); do $(GOTESTSUM) -count 1 -shuffle on $(LONGEST) ./... || failed=1; done; return $$failed; }
+	packages=$$(go list $(LONGEST) ./... | grep -E '$(ONLY)' | grep -vE '$(or $(WITHOUT),^$$)')
+	every_other() { local failed=0; for run in $$(seq $$1 2 $(or $(RUNS),10)); do $(GOTESTSUM) -count 1 -timeout 60m -shuffle on $$packages || failed=1; done; return $$failed; }
 	every_other 2 &
 	every_other 1 || failed=1
 	wait $$! && exit $$failed

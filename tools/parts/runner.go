@@ -129,7 +129,7 @@ func (r *runner) make(ctx context.Context, p part, out io.Writer, command []stri
 // could pass on less than it stands for.
 func withoutSelections(env []string) []string {
 	selections := strings.Fields(`MAKEFLAGS MAKEOVERRIDES MFLAGS BASE EXTRA FOCUS FORBID FROM LONG MINUTES MODE NETWORK ONLY PACKAGES
-		RUN RUNS SEED SEEDS SHARE SHORT SKIP SUITES TIME`)
+		RUN RUNS SEED SEEDS SHARE SHORT SKIP SUITES TIME WITHOUT`)
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(selections, name)
