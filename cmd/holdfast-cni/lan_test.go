@@ -369,7 +369,10 @@ func TestEachInterfaceAnswersForWhatItHasLearned(t *testing.T) {
 					}()
 				}
 			}
-			p.awaitRoute(t, "get "+farAddr.String(), "dev "+c.lead)
+			if !learnsSpareRouters() { // The upkeep ranks the routes in place of the kernel.
+				p.awaitRoute(t, "get "+farAddr.String(), "dev "+c.lead)
+			}
+			mustRoute(t, p.Namespace, farAddr.String(), "dev "+c.lead)
 			reaches(t, "a client in another network", p.Namespace, netip.Addr{}, on(farAddr), netip.Addr{})
 		})
 	}

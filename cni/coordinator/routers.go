@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -26,22 +25,31 @@ type routerRank struct {
 	dropsEarlier bool
 }
 
-// planRouterRank orders the learned default routes in the main table. Those of defaultRouteNIC come first, unless it has a
-// declared one. The declared routes follow, then the learned ones of the first interface, and then those of the others.
+// routerMetric orders the learned default routes in the main table. Those of the chosen interface come first. The
+// declared routes follow, then the learned ones of the first interface, and then those of the others.
+func routerMetric(nic *link, isFirst, isChosen bool) int {
+	switch {
+	case isChosen:
+		return podlink.DeclaredMetric - 1
+	case isFirst:
+		return podlink.BehindDeclared
+	}
+	return podlink.BehindDeclared + nic.index
+}
+
+// planRouterRank gives the interface its [routerMetric]. The routers of defaultRouteNIC are chosen unless it has a
+// declared default route.
 func (p *interfacePlanner) planRouterRank() {
-	isFirst := p.ifName == p.firstNIC
-	if !p.tunePodRoutes || isFirst && len(p.nic.globalAddrsOf(ipv6)) == 0 {
+	isFirst, hasAddress := p.ifName == p.firstNIC, len(p.nic.globalAddrsOf(ipv6)) > 0
+	if !p.tunePodRoutes || isFirst && !hasAddress {
 		return
 	}
-	rank := routerRank{metric: podlink.BehindDeclared, isDispensable: len(p.findDefaultRoutes(ipv6, p.nic)) > 0}
-	switch {
-	case p.ifName == p.defaultRouteNIC && !rank.isDispensable:
-		rank.metric = podlink.DeclaredMetric - 1
-	case !isFirst:
-		rank.metric += p.nic.index
-		rank.dropsEarlier = p.running == nil && len(p.nic.globalAddrsOf(ipv6)) > 0 // Its announcement asks the routers again.
+	hasDeclared := len(p.findDefaultRoutes(ipv6, p.nic)) > 0
+	isChosen := p.ifName == p.defaultRouteNIC && !hasDeclared
+	p.plan.routerRank = routerRank{
+		metric: routerMetric(p.nic, isFirst, isChosen), isDispensable: hasDeclared,
+		dropsEarlier: !isFirst && !isChosen && hasAddress && p.running == nil, // Its announcement asks the routers again.
 	}
-	p.plan.routerRank = rank
 }
 
 func (r routerRank) apply(pod *netnsHandle, nic *link) error {
@@ -65,8 +73,8 @@ func (r routerRank) apply(pod *netnsHandle, nic *link) error {
 }
 
 // addLead decides between IPv6 default routes that share the kernel's metric, by a copy of the one that
-// [interfacePlanner.planRouterRank] puts first. Linux before 5.12 gives that metric to every learned route, and would
-// follow whichever router claims the higher preference.
+// [routerMetric] puts first. Linux before 5.12 gives that metric to every learned route, and would follow whichever
+// router claims the higher preference.
 func (d *namespacePlan) addLead(pod *netnsSnapshot, names []string, chosen string) {
 	tied := filter(pod.routes, func(r route) bool {
 		isDefault := r.table == unix.RT_TABLE_MAIN && r.destination == ipv6.defaultPrefix() && pod.link(r.dev) != nil
@@ -75,19 +83,17 @@ func (d *namespacePlan) addLead(pod *netnsSnapshot, names []string, chosen strin
 	if len(tied) < 2 || slices.ContainsFunc(tied, func(r route) bool { return r.metric < podlink.DeclaredMetric }) {
 		return
 	}
-	place := func(r route) int {
-		switch {
-		case !pod.isLearned(r):
-			return -2
-		case len(pod.link(r.dev).globalAddrsOf(ipv6)) == 0:
-			return len(names)
-		case r.dev == chosen:
-			return -3
-		}
-		return slices.Index(names, r.dev)
-	}
-	lead := slices.MinFunc(tied, func(a, b route) int { return cmp.Compare(place(a), place(b)) })
 	lacksRank := func(r route) bool { return pod.isLearned(r) && slices.Contains(names, r.dev) }
+	dueMetric := func(r route) int {
+		switch nic := pod.link(r.dev); {
+		case pod.isLearned(r) && len(nic.globalAddrsOf(ipv6)) == 0:
+			return podlink.LastResort
+		case lacksRank(r):
+			return routerMetric(nic, r.dev == names[0], r.dev == chosen)
+		}
+		return r.metric
+	}
+	lead := slices.MinFunc(tied, func(a, b route) int { return dueMetric(a) - dueMetric(b) })
 	if slices.ContainsFunc(tied, lacksRank) && slices.ContainsFunc(tied, func(r route) bool { return r.dev != lead.dev }) {
 		lead.metric, lead.protocol = leadMetric, learnedProtocol
 		d.routes = append(d.routes, lead)
