@@ -33,11 +33,14 @@ func (w *linkWishes) settingsFor(answer *AddResult) (s podlink.Settings, err err
 	isIPv6Default := func(r Route) bool {
 		return r.Destination.Addr().Is6() && r.Destination.Bits() == 0 && r.isInMainTable()
 	}
-	switch {
+	routes := w.former.routesWith(answer)
+	switch declared := slices.IndexFunc(routes, isIPv6Default); {
 	case !hasIPv6 && !formsAddresses:
 		s.RouterMetric = podlink.LastResort
-	case slices.ContainsFunc(w.former.routesWith(answer), isIPv6Default):
+	case declared >= 0:
 		s.RouterMetric = podlink.BehindDeclared
+		// An interface that forms addresses needs the advertisements, which an old kernel drops beside the declared route.
+		s.MayLoseDefaultRoute = !formsAddresses && answer.losesToSBR(routes[declared])
 	}
 	s.MAC, err = w.macFor(answer)
 	return s, err
@@ -90,4 +93,10 @@ func macInUseError(err error) error {
 
 func (r *AddResult) hasIPv6() bool {
 	return slices.ContainsFunc(r.Addresses, func(a Address) bool { return a.Prefix.Addr().Is6() })
+}
+
+// losesToSBR reports whether the plugin sbr would drop an IPv6 default route. It keeps one through the subnet of an
+// address, and makes its own from an address's gateway.
+func (r *AddResult) losesToSBR(route Route) bool {
+	return route.Gateway.IsLinkLocalUnicast() && !slices.ContainsFunc(r.Addresses, func(a Address) bool { return a.Gateway.Is6() })
 }

@@ -235,19 +235,28 @@ func TestNetworkOfThePluginStaticGetsItsRoutesAsBefore(t *testing.T) {
 			guarded := nodenet.Guarded{Netns: p.id, Interface: "net1", Addr: netip.MustParseAddr("fd00:7::65"), Bits: 64, Probe: probe != ""}
 			s.upkeep(t, p).changes <- nodenet.DesiredStateChange{Guarded: []nodenet.Guarded{guarded}}
 			p.awaitRoute(t, "show proto ra", thread.String())
-			if learnsSpareRouters() {
-				mustReach(t, "a client in another network", p.Namespace, on(farAddr))
-			}
+			mustReach(t, "a client in another network", p.Namespace, on(farAddr))
 		})
 	}
-	// sbr drops the listed default route, and Linux before 5.12 has learned none. The manual has this remedy.
-	t.Run("only the pool's gateway", func(t *testing.T) {
+	t.Run("without sbr", func(t *testing.T) {
 		t.Parallel()
-		s, own := newSite(t, ""), netip.MustParseAddr("fd00:7::65")
+		s := newSite(t, "")
 		p := s.newPod(t)
-		p.Set(t, "0", "ipv6/conf/default/accept_ra_defrtr")
-		s.join(t, p, "net1", conf, answerWith("", "fd00:7::65/64 via fe80::1"))
-		reaches(t, "a client in another network", p.Namespace, own, on(farAddr), own)
+		s.join(t, p, "net1", strings.Replace(conf, `,{"type":"sbr"}`, "", 1), answerWith("", "fd00:7::65/64"))
+		mustReach(t, "a client in another network", p.Namespace, on(farAddr))
+	})
+	t.Run("beside an interface with a default route", func(t *testing.T) {
+		t.Parallel()
+		s := newSite(t, "")
+		p := s.newPod(t)
+		s.join(t, p, "eth0", macvlanIn(t, 6, "enableCoordinator: false"), answerWith("", "fd00:6::65/64"))
+		p.awaitRoute(t, "show proto ra default", "dev eth0")
+		s.join(t, p, "net1", conf, answerWith("", "fd00:7::65/64"))
+		p.Run(t, "ip", "-6", "route", "flush", "proto", "ra", "dev", "net1")
+		guarded := nodenet.Guarded{Netns: p.id, Interface: "net1", Addr: netip.MustParseAddr("fd00:7::65"), Bits: 64}
+		s.upkeep(t, p).changes <- nodenet.DesiredStateChange{Guarded: []nodenet.Guarded{guarded}}
+		p.awaitRoute(t, "show proto ra", thread.String())
+		mustRoute(t, p.Namespace, farAddr.String(), "dev eth0") // VLAN 7 has the router with the higher preference.
 	})
 }
 

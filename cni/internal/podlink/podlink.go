@@ -32,6 +32,9 @@ type Settings struct {
 	// RouterMetric is the metric of the default routes that routers advertise, or 0. The interface has to work without
 	// these routes ([RankRouters]).
 	RouterMetric int
+	// MayLoseDefaultRoute is set if a later plugin can drop the declared IPv6 default route, so that the interface may
+	// need an advertised one after all.
+	MayLoseDefaultRoute bool
 	// AnnouncesChanges makes the kernel announce the addresses when the interface comes up again, or gets another MAC
 	// address.
 	AnnouncesChanges bool
@@ -131,7 +134,7 @@ func (i *Interface) setSysctls(s Settings) (err error) {
 		err = errors.Join(err, sysctl.SetIfPresent(i.setting("ipv6", "accept_dad"), "0"))
 	}
 	if s.RouterMetric != 0 {
-		err = errors.Join(err, RankRouters(i.Name, s.RouterMetric, true))
+		err = errors.Join(err, i.rankRouters(s))
 	}
 	if s.AnnouncesChanges {
 		err = errors.Join(err, sysctl.SetIfPresent(i.setting("ipv4", "arp_notify"), "1"), sysctl.SetIfPresent(i.setting("ipv6", "ndisc_notify"), "1"))

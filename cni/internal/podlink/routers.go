@@ -3,8 +3,12 @@ package podlink
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"strconv"
 
+	"github.com/vishvananda/netlink"
+
+	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
@@ -34,4 +38,25 @@ func RankRouters(ifName string, metric int, isDispensable bool) error {
 		return err
 	}
 	return sysctl.Set(setting, strconv.Itoa(metric))
+}
+
+// rankRouters applies [Settings.RouterMetric]. Before Linux 5.12, an interface that may be left as the pod's only way out
+// goes on learning default routes. Its kernel does not ask for routers then, because their answer would collide with the
+// declared route. The node's upkeep asks when the plugins have ended.
+func (i *Interface) rankRouters(s Settings) error {
+	if s.MayLoseDefaultRoute && !ranksRouters() {
+		routes, err := netns.Dump(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_V6) })
+		if err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Dst == nil || r.Dst.IP.IsUnspecified() }) {
+			return sysctl.SetIfPresent(i.setting("ipv6", "router_solicitations"), "0")
+		}
+	}
+	return RankRouters(i.Name, s.RouterMetric, true)
+}
+
+func ranksRouters() bool {
+	_, err := sysctl.Get(sysctl.OfInterface("ipv6", "default", "ra_defrtr_metric"))
+	return !errors.Is(err, fs.ErrNotExist)
 }
