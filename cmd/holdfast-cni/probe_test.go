@@ -47,13 +47,15 @@ func TestCoordinatorEndsTheProbeBeforeAnyNeighbourLearnsOfThePod(t *testing.T) {
 			t.Parallel()
 			lan, addr := nettest.NewSwitch(t), at(lan4, 101).Addr()
 			ipamHasEnded := make(chan struct{})
-			printer := lan.Responder(t, func(wanted netip.Addr) (bool, time.Duration) { <-ipamHasEnded; return wanted == addr, 0 })
+			host, printer := lan.Host(t)
+			host.Respond(t, func(wanted netip.Addr) (bool, time.Duration) { <-ipamHasEnded; return wanted == addr, 0 })
 			client, _ := lan.Host(t, at(lan4, 1))
 			client.Run(t, "ip", "neigh", "add", addr.String(), "lladdr", printer.String(), "nud", "stale", "dev", "eth0")
 			p := probedPod(t, lan, "")
 			first := p.runIPAM(t, beforeCoordinator)
 			close(ipamHasEnded)
 			mustSucceed(t, first)
+			host.Up(t, "eth0", at(lan4, 101)) // Only its kernel is sure to answer the coordinator's questions in time.
 			p.Up(t, "eth0", at(lan4, 101))
 			for deadline := time.Now().Add(time.Minute); !strings.Contains(p.Run(t, "ip", "neigh"), printer.String()) && time.Now().Before(deadline); {
 			}

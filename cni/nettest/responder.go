@@ -12,15 +12,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Responder adds a host that answers ARP requests in its own way. For each request, answer returns whether the host
-// claims the address, and how late. Responder returns the host's MAC address.
+// Responder adds a host that has no address and answers by [Namespace.Respond]. It returns the host's MAC address.
 func (s *Switch) Responder(t testing.TB, answer func(wanted netip.Addr) (claims bool, delay time.Duration)) net.HardwareAddr {
 	t.Helper()
 	host, mac := s.Host(t)
+	host.Respond(t, answer)
+	return mac
+}
+
+// Respond makes a host answer the ARP requests on its eth0 in its own way. For each request, answer returns whether the
+// host claims the address, and how late. On busy cores an answer can come much later than that, unlike the kernel's.
+func (n *Namespace) Respond(t testing.TB, answer func(wanted netip.Addr) (claims bool, delay time.Duration)) {
+	t.Helper()
 	var socket *packet.Conn
-	host.Do(t, func() error {
+	var mac net.HardwareAddr
+	n.Do(t, func() error {
 		eth0, err := net.InterfaceByName("eth0")
 		if err == nil {
+			mac = eth0.HardwareAddr
 			socket, err = packet.Listen(eth0, packet.Datagram, unix.ETH_P_ARP, nil)
 		}
 		return err
@@ -29,12 +38,12 @@ func (s *Switch) Responder(t testing.TB, answer func(wanted netip.Addr) (claims 
 	t.Cleanup(func() { socket.Close(); running.Wait() })
 	running.Go(func() {
 		for buffer := make([]byte, 100); ; {
-			n, _, err := socket.ReadFrom(buffer)
+			length, _, err := socket.ReadFrom(buffer)
 			if err != nil {
 				return
 			}
 			var request arp.Packet
-			if request.UnmarshalBinary(buffer[:n]) != nil || request.Operation != arp.OperationRequest {
+			if request.UnmarshalBinary(buffer[:length]) != nil || request.Operation != arp.OperationRequest {
 				continue
 			}
 			claims, delay := answer(request.TargetIP)
@@ -51,5 +60,4 @@ func (s *Switch) Responder(t testing.TB, answer func(wanted netip.Addr) (claims 
 			}
 		}
 	})
-	return mac
 }
