@@ -238,6 +238,14 @@ func TestNetworkOfThePluginStaticGetsItsRoutesAsBefore(t *testing.T) {
 			mustReach(t, "a client in another network", p.Namespace, on(farAddr))
 		})
 	}
+	t.Run("only the pool's gateway", func(t *testing.T) {
+		t.Parallel()
+		s, own := newSite(t, ""), netip.MustParseAddr("fd00:7::65")
+		p := s.newPod(t)
+		p.Set(t, "0", "ipv6/conf/default/accept_ra_defrtr")
+		s.join(t, p, "net1", conf, answerWith("", "fd00:7::65/64 via fe80::1"))
+		reaches(t, "a client in another network", p.Namespace, own, on(farAddr), own)
+	})
 	t.Run("without sbr", func(t *testing.T) {
 		t.Parallel()
 		s := newSite(t, "")
